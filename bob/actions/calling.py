@@ -16,13 +16,13 @@ from bob.backups.processes import Command, Runner
 from bob.backups.steps import install
 from bob.errors import BobError, Permanent, Temporary
 from bob.keys import ACTION_INPUTS
-from bob.operations import slots
 from bob.operations.kind import Kind
 from bob.operations.once import Once, note, recall
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.projects import approvals
 from bob.provision.agents import BIN_DIR, BOB_UNIT
+from bob.state import slots
 from bob.state.node_context import NodeContext
 from bob.state.view import ClusterView
 from bob.waiting import Clock, Deadline

@@ -13,6 +13,7 @@ from bob.alerts.rules import UNKNOWN
 from bob.cloud import crashes
 from bob.operations import record
 from bob.operations.record import ROBOT
+from bob.state import slots
 
 RETURN_SECONDS = 300.0  # grace period for the services of a host that has returned
 REPEAT_SECONDS = 3600.0  # between two messages about the same repair
@@ -97,7 +98,8 @@ def _ended_crashes(facts: Facts) -> Iterator[tuple[str, str]]:
 def _sight(state: State, facts: Facts, incidents: Mapping[str, Incident]) -> lifecycle.Sight:
     away = state.away
     firing = {name for name, alert in state.alerts.items() if alert.firing}
-    busy = any(each.state is record.State.RUNNING for each in facts.operations)
+    running = (each for each in facts.operations if each.state is record.State.RUNNING)
+    busy = not all(slots.is_task(each.scopes) for each in running)
     causes = [hosts.cause(*each, incidents, facts) for each in hosts.groups(facts, firing).items()]
     causes += findings.causes(facts, away, disturbed=busy or bool(away), explained=state.explained)
     causes += _failed_operations(facts)

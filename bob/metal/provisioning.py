@@ -10,12 +10,12 @@ from bob.clients.http import Unreachable
 from bob.clients.openstack import BARE_METAL, Json
 from bob.errors import GuardRefused, Permanent
 from bob.metal import machines
-from bob.operations import slots
 from bob.operations.kind import Kind
 from bob.operations.once import Once
 from bob.operations.record import Request
 from bob.operations.step import OperationContext
 from bob.projects.api import Api
+from bob.state import slots
 from bob.state.view import ClusterView
 from bob.waiting import Deadline, wait_for
 

@@ -381,7 +381,7 @@ def _until(lost: Sequence[str], operations: Sequence[OperationLine], *, replaced
 
     `replaced` means that another node will be promoted if a lost server stays down.
     """
-    if going := at_work(operations):
+    if going := [one for one in at_work(operations) if not one.is_task]:
         names = [f"{one.kind} {one.target}" for one in going]
         return f"{' and '.join(names)} {'is' if len(names) == 1 else 'are'} done"
     if not lost:

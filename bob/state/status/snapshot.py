@@ -25,6 +25,7 @@ from bob.clients.nomad import Allocation, JobState, Node, Nomad
 from bob.errors import BobError
 from bob.keys import CLOUD_AUDIT_KEY, HA_HOSTS, LEADER_KEY, OPERATIONS, PAUSE_KEY, SERVICES, STORAGE
 from bob.state.packing import unpack
+from bob.state.slots import is_task
 from inventory import NetworkName
 
 if TYPE_CHECKING:
@@ -53,6 +54,7 @@ class OperationLine:
     target: str
     state: str
     error: str = ""
+    is_task: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -388,6 +390,7 @@ def _operation(entry: KvEntry) -> OperationLine:
         target=record["target"],
         state=record["state"],
         error=next((error for error in errors if error), ""),
+        is_task=is_task(record.get("scopes", ())),
     )
 
 

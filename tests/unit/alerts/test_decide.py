@@ -10,6 +10,7 @@ from bob.alerts.facts import ComputeHa, Evaluation
 from bob.alerts.model import State
 from bob.cloud import crashes
 from bob.operations.record import Operation
+from bob.state import slots
 from computeha.model import Isolation, Lease, Phase, Record, Stage, Times
 from computeha.restart.facts import Crash, Recovery
 from healthcheck.doctor.causes import Line
@@ -146,6 +147,15 @@ def test_repairs_and_failed_operations(time):
     assert time.run(600, repairs=["restart nova on n1"]) == [("info", "robot")]
     failed = Operation(id="1", kind="db-backup", target="mariadb", scopes=(), state="failed")
     assert time.run(100, operations=[failed]) == [("warning", "operation/1")]
+
+
+@pytest.mark.parametrize(
+    ("scope", "delayed"), [("service/nova", True), (slots.scope("metal", "db1"), False)]
+)
+def test_an_operation_delays_alerts_unless_it_is_a_users_task(time, scope, delayed):
+    running = [Operation(id="1", kind="any", target="x", scopes=(scope,), state="running")]
+    assert time.run(100, [MEMORY], operations=running) == [("warning", "n1/memory")] * (not delayed)
+    assert time.run(250, [MEMORY], operations=running) == [("warning", "n1/memory")] * delayed
 
 
 def test_a_crash_is_one_message_with_its_downtime(time):

@@ -56,6 +56,7 @@ def holding(places: Mapping[str, tuple[str, ...]], **changes: object) -> Snapsho
 
 
 REPAIR = OperationLine("01", "replace-server", "n2", "running")
+IMPORT = OperationLine("03", "import-vmware", "old", "running", is_task=True)
 BROKEN = OperationLine("02", "scale", "demo", "failed", "why")
 
 SENTENCES: list[tuple[str, Snapshot, str, str]] = [
@@ -81,7 +82,7 @@ SENTENCES: list[tuple[str, Snapshot, str, str]] = [
     ),
     (
         "the server is being replaced",
-        lost("n2", operations=(BROKEN, REPAIR)),
+        lost("n2", operations=(BROKEN, REPAIR, IMPORT)),
         f"no other may fail now except n4, n5: the cluster has 2 of 3 servers, {ONE_LESS}",
         "replace-server n2 is done",
     ),

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
 from bob.errors import ScopeHeld
-from bob.state.view import ClusterView
+
+if TYPE_CHECKING:
+    from bob.state.view import ClusterView
 
 SLOTS = "openstack/"
 AT_ONCE = 10
@@ -12,6 +17,11 @@ AT_ONCE = 10
 def scope(owner: str, ident: str) -> str:
     """Return the scope that occupies one slot."""
     return f"{SLOTS}{owner}/{ident}"
+
+
+def is_task(scopes: Iterable[str]) -> bool:
+    """Return whether an operation is a user's task, which changes no node or service."""
+    return any(each.startswith(SLOTS) for each in scopes)
 
 
 def check(view: ClusterView, owner: str, of_owner: int, total: int = AT_ONCE) -> None:
