@@ -11,6 +11,7 @@ from pathlib import Path
 from subprocess import TimeoutExpired
 from tempfile import TemporaryDirectory
 
+from bob.sandbox.faults import processes
 from tests import ledger
 from tests.lab import day_two, ssh_guest, tiny_guest
 from tests.lab.clouds import given_or_new, new_key
@@ -67,13 +68,19 @@ def await_health(cloud, writers):
 
 def inject(cloud, writers, seconds, seed):
     lab, end = cloud.lab, time.monotonic() + seconds
-    for fault in faults.sequence(seed, day_two.hosts(lab)):
+    servers = [each["name"] for each in lab.status()["nodes"] if each["server"]]
+    networks = lab.sandbox.node(servers[0]).addresses
+    for fault in faults.sequence(seed, day_two.hosts(lab), networks, servers):
+        kind, host, *what = fault.words.split()
+        if kind == "process" and not processes.matching(lab.sandbox.node(host), what[0]):
+            tell(f"skipped: {host} has no {what[0]}")
+            continue
         tell(f"fault: {fault.words}, for {fault.seconds} s")
         began = time.monotonic()
         try:
             lab.bob("sandbox", "fault", *fault.words.split(), "--name", lab.sandbox.name)
             time.sleep(fault.seconds)
-            if fault.words.startswith("process"):  # clearing the fault would start its unit
+            if kind == "process":  # clearing the fault would start its unit
                 await_health(cloud, writers)
         finally:
             lab.bob("sandbox", "fault", "clear", "--all", "--name", lab.sandbox.name)

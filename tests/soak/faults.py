@@ -5,6 +5,7 @@ import random
 import time
 from typing import NamedTuple
 
+NETWORKS = {"mgmt", "storage", "tenant"}
 OF_HOSTS = "power {} off", "torn {}", "hang {}", "nic {} storage", "nic {} mgmt", "nic {} tenant"
 OF_LINKS = "loss {} mgmt 5", "delay {} storage 50"
 PROCESSES = (
@@ -21,16 +22,23 @@ class Fault(NamedTuple):
     seconds: int
 
 
-def sequence(seed, hosts, now=time.monotonic):
-    """Yield faults for ever. One host is spared, so that its daemons live through the whole run."""
+def sequence(seed, hosts, networks, servers, now=time.monotonic):
+    """Yield faults for ever. One server is spared, so that its daemons live through the run."""
     chance = random.Random(seed)
-    failed = dict.fromkeys(chance.sample(hosts, len(hosts) - 1), -BETWEEN_FAILURES + now())
-    small = [*OF_LINKS, *(f"process {{}} {each} kill" for each in PROCESSES)]
-    major, minor = (itertools.cycle(chance.sample(each, len(each))) for each in (OF_HOSTS, small))
+    spared = chance.choice(servers)
+    others = [each for each in chance.sample(hosts, len(hosts)) if each != spared]
+    failed = dict.fromkeys(others, now() - BETWEEN_FAILURES)
+
+    def shuffled(kinds):
+        possible = [each for each in kinds if not (NETWORKS - {*networks}) & {*each.split()}]
+        return itertools.cycle(chance.sample(possible, len(possible)))
+
+    major = shuffled(OF_HOSTS)
+    minor = shuffled([*OF_LINKS, *(f"process {{}} {each} kill" for each in PROCESSES)])
     for number in itertools.count():
         host = min(failed, key=failed.get)
         if number % 3 == 0 and now() - failed[host] >= BETWEEN_FAILURES:
             failed[host] = now()
             yield Fault(next(major).format(host), chance.randint(60, 150))
         else:
-            yield Fault(next(minor).format(chance.choice([*failed])), chance.randint(10, 45))
+            yield Fault(next(minor).format(chance.choice(others)), chance.randint(10, 45))

@@ -1,0 +1,45 @@
+"""The soak test's faults, and its verdict on memory."""
+
+import itertools
+
+import pytest
+
+from tests.soak import faults, watching
+
+HOSTS = ["n1", "n2", "n3"]
+
+
+def two_hours(seed, networks, servers):
+    clock = [0]
+    sequence = faults.sequence(seed, HOSTS, networks, servers, lambda: clock[0])
+    for clock[0] in range(0, 7200, 180):
+        yield clock[0], next(sequence).words
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_seed_repeats_and_no_host_fails_three_times_in_an_hour(seed):
+    found = [*two_hours(seed, faults.NETWORKS, HOSTS)]
+    assert found == [*two_hours(seed, faults.NETWORKS, HOSTS)]
+    assert len({words.split()[1] for _, words in found}) == 2
+    for host in HOSTS:
+        times = [at for at, words in found if words in (e.format(host) for e in faults.OF_HOSTS)]
+        assert all(b - a > 1800 for a, b in itertools.pairwise(times))
+
+
+def test_a_reduced_cloud_keeps_its_server_and_gets_no_fault_of_an_absent_network():
+    words = {word for _, each in two_hours(1, ["mgmt"], ["n1"]) for word in each.split()}
+    assert words & {*HOSTS, *faults.NETWORKS} == {"n2", "n3", "mgmt"}
+
+
+@pytest.mark.parametrize(
+    ("course", "grows"),
+    [
+        (lambda n: 100 + n / 10, True),
+        (lambda n: 100 + n % 7, False),
+        (lambda n: 200 - 100 * 0.99**n, False),
+        (lambda n: 100 + 50 * (n > 200), False),
+    ],
+    ids=["a leak", "noise", "a cache that fills", "one step"],
+)
+def test_only_steady_growth_is_a_leak(course, grows):
+    assert watching.keeps_growing([*map(course, range(360))]) == grows
