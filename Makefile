@@ -118,6 +118,7 @@ bench: setup apt-test ## Measure commands, init, failover, services and operatio
 	@$(BIN)/python -m tests.bench.sites
 	@$(BIN)/python -m tests.bench.scale
 	@$(BIN)/python -m tests.bench.cloud
+	@$(BIN)/python -m tests.bench.default_cost
 	@$(BIN)/python -m tests.bench.network_services
 	@$(BIN)/python -m tests.bench.storage_services
 	@$(BIN)/python -m tests.bench.s3_relay

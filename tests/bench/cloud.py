@@ -59,8 +59,8 @@ def main() -> None:
         web.measure(cloud)
 
 
-def phases(cloud: Cloud) -> None:
-    """The deployment by its record, which ends before the test VM."""
+def phases(cloud: Cloud) -> float:
+    """Print the deployment's steps, and return its seconds. Its record ends before the test VM."""
     (record,) = (op for op in cloud.asked("op", "ls", "--all")["operations"] if op["kind"] == KIND)
     steps = [step for step in record["steps"] if step["started"]]
     first = min(datetime.fromisoformat(step["started"]) for step in steps)
@@ -70,6 +70,7 @@ def phases(cloud: Cloud) -> None:
         print(f"  {start.total_seconds():4.0f} to {end.total_seconds():4.0f} s  {step['title']}")
         last = max(last, end.total_seconds())
     tell("bob deploy cloud, without the test VM", last, 360)
+    return last
 
 
 def rest(cloud: Cloud) -> None:

@@ -65,10 +65,10 @@ def unpacked(folder: Path, commit: str = COMMIT) -> Path:
     source, packages = folder / "source", folder / "packages"
     source.mkdir(parents=True)
     subprocess.run(["tar", "-xC", source], input=asked.stdout, check=True, timeout=60)
-    if commit == LAST_COMMIT:
-        _share_toolchain(folder / "cache")
-    else:
+    if commit in (COMMIT, ZED_COMMIT):
         _adapt_toolchain(source)
+    else:
+        _share_toolchain(folder / "cache")
     build = [sys.executable, "-m", "hatchling", "build", "--target", "wheel"]
     subprocess.run(build, cwd=source, check=True, capture_output=True, timeout=300)
     (wheel,) = (source / "dist").glob("*.whl")
