@@ -61,7 +61,8 @@ def by_file(records, tests):
     found = {}
     for name, own in names.items():
         current, default = digest(name), {"result": PENDING}
-        if (row := summary.get(name)) and row["sha256"] == current:
+        row = summary.get(name)
+        if row and row["sha256"] == current and len(own) <= int(row["tests"]):  # no new parameters
             seconds = int(row["seconds"]) / int(row["tests"])
             default = {"result": PASSED, "commit": row["commit"], "run": 0, "seconds": seconds}
         local = (records.get(test, {}) for test in own)

@@ -108,3 +108,10 @@ def test_an_edited_file_runs_again(run, tmp_path):
 def test_a_file_that_was_edited_during_its_run_runs_again(run):
     run(edited="b.py")
     assert run("2222", "any") == TESTS[2:]
+
+
+def test_a_file_that_has_gained_parameters_runs_again(run, tmp_path):
+    run()
+    change_machine(tmp_path)
+    files = ledger.by_file({}, [*TESTS, "b.py::two[new]"])
+    assert [own[0]["result"] for own in files.values()] == [ledger.PASSED, ledger.PENDING]
