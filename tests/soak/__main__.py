@@ -1,6 +1,7 @@
 """A cloud under random faults, backups and everyday commands: python -m tests.soak MINUTES SEED."""
 
 import itertools
+import signal
 import sys
 import threading
 import time
@@ -137,9 +138,9 @@ def soak(cloud, home, seconds, seed):
         try:
             await_health(cloud, writers)
             inject(cloud, writers, seconds, seed)
-        except AssertionError as error:
-            failures.append(str(error))
-            tell(f"stopped early: {error}")
+        except (AssertionError, KeyboardInterrupt) as error:
+            failures.append(f"stopped early: {str(error) or 'interrupted'}")
+            tell(failures[-1])
         finally:
             over.set()
     for each in running:
@@ -148,6 +149,7 @@ def soak(cloud, home, seconds, seed):
 
 
 def main(minutes, seed):
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     REPORT.parent.mkdir(parents=True, exist_ok=True)
     REPORT.write_text("")
     tell(f"commit {ledger.commit()}, {minutes} minutes, seed {seed}")
