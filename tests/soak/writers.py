@@ -15,6 +15,7 @@ WRITE = f"""while read n record; do
   echo $n
 done"""
 OPTIONS = "BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null"
+PAUSE = 2
 
 
 class Writer:
@@ -31,20 +32,26 @@ class Writer:
     def run(self, over):
         argv = ["ssh", "-i", self._key, *(f"-o{each}" for each in OPTIONS)]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
-        while not over.wait(1):
+        while not over.wait(PAUSE):
             with subprocess.Popen(
                 [*argv, f"root@{self.vm['address']}", WRITE], bufsize=0, **pipes
             ) as ssh:
                 with suppress(BrokenPipeError):
-                    while self._write(ssh) and not over.wait(1):
+                    while self._write(ssh, over) and not over.wait(PAUSE):
                         pass
                 ssh.kill()
 
-    def _write(self, ssh):
+    def _write(self, ssh, over):
+        """Wait long for the answer: abandoned logins pile up in a guest that is short of CPU."""
         number, self._next = self._next, self._next + 1
         ssh.stdin.write(f"{self.record(number)}\n".encode())
-        if select.select([ssh.stdout], [], [], 20)[0] and ssh.stdout.read(64) == b"%d\n" % number:
-            self.acknowledged[number] = time.monotonic()
+        for _ in range(int(LONG)):
+            if select.select([ssh.stdout], [], [], 1)[0]:
+                if ssh.stdout.read(64) == b"%d\n" % number:
+                    self.acknowledged[number] = time.monotonic()
+                break
+            if over.is_set():
+                break
         return number in self.acknowledged
 
     def lost(self):
