@@ -10,6 +10,7 @@ from bob.alerts import departures, findings, hosts, lifecycle
 from bob.alerts.facts import Facts
 from bob.alerts.model import INFO, NO_DATA, WARNING, Cause, Incident, Message, State
 from bob.alerts.rules import UNKNOWN
+from bob.backups import records as backups
 from bob.cloud import crashes
 from bob.operations import record
 from bob.operations.record import ROBOT
@@ -95,11 +96,16 @@ def _ended_crashes(facts: Facts) -> Iterator[tuple[str, str]]:
             yield f"{CRASH} {each.vm} {each.at:.0f}", text
 
 
+def _disturbs(operation: record.Operation) -> bool:
+    """Return whether an operation may be restarting services. Tasks and backups do not."""
+    harmless = slots.is_task(operation.scopes) or any(map(backups.is_work, operation.scopes))
+    return operation.state is record.State.RUNNING and not harmless
+
+
 def _sight(state: State, facts: Facts, incidents: Mapping[str, Incident]) -> lifecycle.Sight:
     away = state.away
     firing = {name for name, alert in state.alerts.items() if alert.firing}
-    running = (each for each in facts.operations if each.state is record.State.RUNNING)
-    busy = not all(slots.is_task(each.scopes) for each in running)
+    busy = any(map(_disturbs, facts.operations))
     causes = [hosts.cause(*each, incidents, facts) for each in hosts.groups(facts, firing).items()]
     causes += findings.causes(facts, away, disturbed=busy or bool(away), explained=state.explained)
     causes += _failed_operations(facts)

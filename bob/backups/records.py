@@ -127,6 +127,11 @@ def scope(name: str, *work: object) -> str:
     return "/".join(map(str, (PREFIX + name, *work)))
 
 
+def is_work(scope: str) -> bool:
+    """Return whether a scope is of work on a target, like a backup, and not the whole target's."""
+    return scope.startswith(PREFIX) and "/" in scope.removeprefix(PREFIX)
+
+
 def busy(held: Iterable[str], name: str, *work: object) -> list[str]:
     """Return the `held` scopes at or below the scope of a target or its work."""
     return [each for each in held if f"{each}/".startswith(f"{scope(name, *work)}/")]

@@ -8,6 +8,7 @@ import pytest
 from bob.alerts import rules, weekly
 from bob.alerts.facts import ComputeHa, Evaluation
 from bob.alerts.model import State
+from bob.backups import records as backups
 from bob.cloud import crashes
 from bob.operations.record import Operation
 from bob.state import slots
@@ -150,9 +151,15 @@ def test_repairs_and_failed_operations(time):
 
 
 @pytest.mark.parametrize(
-    ("scope", "delayed"), [("service/nova", True), (slots.scope("metal", "db1"), False)]
+    ("scope", "delayed"),
+    [
+        ("service/nova", True),
+        (slots.scope("metal", "db1"), False),
+        (backups.scope("nas", "run", "now"), False),
+        (backups.scope("nas"), True),  # disaster recovery
+    ],
 )
-def test_an_operation_delays_alerts_unless_it_is_a_users_task(time, scope, delayed):
+def test_an_operation_delays_alerts_unless_it_is_a_task_or_a_backup(time, scope, delayed):
     running = [Operation(id="1", kind="any", target="x", scopes=(scope,), state="running")]
     assert time.run(100, [MEMORY], operations=running) == [("warning", "n1/memory")] * (not delayed)
     assert time.run(250, [MEMORY], operations=running) == [("warning", "n1/memory")] * delayed
