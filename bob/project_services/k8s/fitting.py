@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from bob.clients.openstack import BALANCER, COMPUTE, NETWORK, VOLUME
+from bob.clients.openstack import BALANCER, COMPUTE, VOLUME
 from bob.errors import UsageError
 from bob.identity import departments
+from bob.project_services import routers
 from bob.project_services.k8s.records import Cluster, Spec
 from bob.project_services.tenant import Tenant, ipv4, named
 from sidecars.k8s.records import Network
@@ -43,11 +44,9 @@ def check_router(tenant: Tenant, floating_ip: str) -> None:
     """Raise `UsageError` unless a host routes this floating IP. Needs an admin's login."""
     found = tenant.own("floatingips", floating_ip_address=floating_ip)
     for router in filter(None, (each["router_id"] for each in found)):
-        agents = tenant.api.listed(NETWORK, f"/routers/{router}/l3-agents", "agents")
         if not tenant.get("routers", router)["admin_state_up"]:
             raise UsageError("it is disabled")
-        # A router without VRRP has no state.
-        if not any(e["alive"] and e.get("ha_state") in ("active", None) for e in agents):
+        if not routers.is_active(tenant.api, router):
             raise UsageError("it is active on no host")
 
 

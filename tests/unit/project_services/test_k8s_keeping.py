@@ -99,8 +99,8 @@ def test_a_router_needs_an_active_agent(agents, is_routed):
     tenant = Mock(
         own=lambda *_, **__: [{"router_id": "r"}], get=lambda *_: {"admin_state_up": True}
     )
-    tenant.api.listed.return_value = [
-        {"alive": alive, "ha_state": state} for alive, state in agents
-    ]
+    tenant.api.ask.return_value = {
+        "agents": [{"alive": alive, "ha_state": state} for alive, state in agents]
+    }
     with nullcontext() if is_routed else pytest.raises(UsageError, match="no host"):
         fitting.check_router(tenant, "10.0.0.1")
