@@ -3,11 +3,12 @@
 # one network, one server, and one instance of RabbitMQ and of each API. With --network-services it
 # has three servers, so that routers can fail over, and all network services for projects. With
 # --storage-services it has three servers, S3, shares and encryption, and with --k8s Kubernetes.
-# Further options go to `bob sandbox up`.
+# --three-servers adds no service. Further options go to `bob sandbox up`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 PATH="$PWD/.venv/bin:$PATH"
-name=${1:?usage: reduced-cloud.sh NAME [--network-services | --storage-services | --k8s]}
+usage="usage: $0 NAME [--three-servers | --network-services | --storage-services | --k8s]"
+name=${1:?$usage}
 images=(cinder compute glance keystone mariadb neutron nova placement rabbitmq)
 features=()
 case ${2-} in
@@ -17,12 +18,14 @@ case ${2-} in
   ;;
 --storage-services) images+=(barbican) features=(s3 shares encryption) ;;
 --k8s) images+=(barbican octavia) features=(k8s) ;;
+'' | --three-servers) ;;
+*) echo "$usage" >&2 && exit 2 ;;
 esac
 
 bob images build "${images[@]}" >/dev/null # first, so that the hosts start with their layers
 inventory=$(bob sandbox up --name "$name" --reduced "${@:3}")
 bob images push "${images[@]}" --sandbox "$name" >/dev/null
-[ -z "${features[*]}" ] || sed -i 's/^servers: 1$/servers: 3/; /^single_server:/d' "$inventory"
+[ -z "${2-}" ] || sed -i 's/^servers: 1$/servers: 3/; /^single_server:/d' "$inventory"
 bob init -f "$inventory" --yes
 bob deploy cloud --reduced --cluster "$name" --yes
 [ -z "${features[*]}" ] || bob deploy "${features[@]}" --cluster "$name" --yes

@@ -15,7 +15,7 @@ from tempfile import TemporaryDirectory
 from bob.sandbox.faults import processes
 from tests import ledger
 from tests.lab import day_two, ssh_guest, tiny_guest
-from tests.lab.clouds import given_or_new, new_key
+from tests.lab.clouds import given_or_reduced, new_key
 from tests.lab.everyday import TINY, removing_new_vms, run
 from tests.lab.harness import LONG
 from tests.soak import faults, watching
@@ -23,6 +23,7 @@ from tests.soak.writers import Writer
 
 REPORT = ledger.ROOT / "dist/soak/report.txt"
 SCRATCH = "soak-scratch"
+WITHOUT_SCRATCH = "launch", "vm move", "backups run"  # the run may end before these
 
 
 def tell(text):
@@ -43,7 +44,8 @@ def use(cloud, key, guests, over):
             ("vm move", guest),
             ("backups run", "--expiring", "--yes"),
         ):
-            over.wait(20)
+            if over.wait(20) and title in WITHOUT_SCRATCH:
+                return results
             try:
                 done = run(cloud, *title.split(), *words)
                 error = done.returncode and " ".join(done.stderr.rpartition("error: ")[2].split())
@@ -52,8 +54,6 @@ def use(cloud, key, guests, over):
             results[title, error == 0] += 1
             if error != 0:
                 tell(f"  bob {title} failed: {error.partition(' log: ')[0][:300]}")
-        if over.is_set():
-            break
     return results
 
 
@@ -103,9 +103,10 @@ def judge(cloud, writers, watcher, results):
     if (verified := run(cloud, "backups", "verify", "--yes")).returncode:
         yield f"the backups: {verified.stderr}"
     for each in writers:
+        cloud.bob("vm", "restart", each.vm["name"], "--hard")  # drops its page cache
+    for each in writers:
         name, times = each.vm["name"], itertools.pairwise(each.acknowledged.values())
         pause = max((after - before for before, after in times), default=0)
-        cloud.bob("vm", "restart", name, "--hard")  # drops its page cache
         lost = each.lost()
         tell(f"{name}: {len(lost)} of {len(each.acknowledged)} lost, longest pause {pause:.0f} s")
         if lost:
@@ -113,6 +114,9 @@ def judge(cloud, writers, watcher, results):
         if each.vm["id"] not in watcher.seen:
             yield f"the vCPUs of {name} were never seen"
     yield from (f"{vm} ran twice from {at[0]} to {at[-1]}" for vm, at in watcher.twice.items())
+
+
+def judge_memory(watcher):
     longest = max(map(len, watcher.memory.values()))
     lasting = {key: e for key, e in watcher.memory.items() if len(e) >= max(4, 0.75 * longest)}
     tell(f"{len(lasting)} processes lived through three quarters of the run")
@@ -145,7 +149,7 @@ def soak(cloud, home, seconds, seed):
             over.set()
     for each in running:
         each.result()
-    return [*failures, *judge(cloud, writers, watcher, commands.result())]
+    return [*failures, *judge_memory(watcher), *judge(cloud, writers, watcher, commands.result())]
 
 
 def main(minutes, seed):
@@ -155,7 +159,7 @@ def main(minutes, seed):
     tell(f"commit {ledger.commit()}, {minutes} minutes, seed {seed}")
     with ExitStack() as stack:
         home = Path(stack.enter_context(TemporaryDirectory()))
-        cloud = stack.enter_context(given_or_new("soak"))
+        cloud = stack.enter_context(given_or_reduced("soak", "--three-servers"))
         stack.enter_context(removing_new_vms(cloud))
         stack.enter_context(day_two.backup_target(cloud, home))
         failures = soak(cloud, home, 60 * minutes, seed)
