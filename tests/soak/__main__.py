@@ -69,8 +69,8 @@ def await_health(cloud, writers):
 
 def inject(cloud, writers, seconds, seed):
     lab, end = cloud.lab, time.monotonic() + seconds
-    servers = [each["name"] for each in lab.status()["nodes"] if each["server"]]
-    networks = lab.sandbox.node(servers[0]).addresses
+    nodes = lab.status()["nodes"]
+    servers, networks = [each["name"] for each in nodes if each["server"]], nodes[0]["networks"]
     for fault in faults.sequence(seed, day_two.hosts(lab), networks, servers):
         kind, host, *what = fault.words.split()
         if kind == "process" and not processes.matching(lab.sandbox.node(host), what[0]):
