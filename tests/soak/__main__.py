@@ -16,7 +16,7 @@ from bob.sandbox.faults import processes
 from tests import ledger
 from tests.lab import day_two, ssh_guest, tiny_guest
 from tests.lab.clouds import given_or_reduced, new_key
-from tests.lab.everyday import TINY, removing_new_vms, run
+from tests.lab.everyday import TINY, forget_failures, removing_new_vms, run
 from tests.lab.harness import LONG
 from tests.soak import faults, watching
 from tests.soak.writers import Writer
@@ -131,6 +131,8 @@ def judge_memory(watcher):
 
 def soak(cloud, home, seconds, seed):
     key, over, watcher = new_key(home), threading.Event(), watching.Watcher(cloud.lab.sandbox)
+    for host in day_two.hosts(cloud.lab):
+        forget_failures(cloud, host)
     ssh_guest.add(cloud, home)
     tiny_guest.image(cloud.openstack())
     vms = cloud.asked("launch", "writer", "--count", "3", "--key", key, *ssh_guest.SIZE)["machines"]
