@@ -30,7 +30,7 @@ def test_doctor_names_a_router_while_it_is_active_on_no_host(cloud):
     try:
         await_active()
         assert not is_named()
-        agents = list(neutron.routers_hosting_l3_agents(router))
+        agents = [each.id for each in neutron.routers_hosting_l3_agents(router)]
         for each in agents:
             neutron.remove_router_from_agent(each, router)
         assert is_named()
