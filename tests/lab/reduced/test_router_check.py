@@ -26,17 +26,17 @@ def test_doctor_names_a_router_while_it_is_active_on_no_host(cloud):
 
     def await_active():
         await_true(lambda: routers.is_active(api, router.id), what="it", deadline=LONG, interval=2)
+        # The robot's own check may have named it too.
+        await_true(lambda: not is_named(), what="no finding", deadline=LONG, interval=10)
 
     try:
         await_active()
-        assert not is_named()
         agents = [each.id for each in neutron.routers_hosting_l3_agents(router)]
         for each in agents:
             neutron.remove_router_from_agent(each, router)
         assert is_named()
         neutron.add_router_to_agent(agents[0], router)
         await_active()
-        assert not is_named()
     finally:
         neutron.delete_router(router)
         report(kv, REPORT)
