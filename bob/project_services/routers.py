@@ -35,8 +35,7 @@ def finding(down: Sequence[Json]) -> Finding | None:
         Level.WARNING,
         "routers",
         f"these are active on no host, so their floating IPs are down: {listed}",
-        "Find its hosts with openstack network agent list --router ID, and there run: "
-        "systemctl restart bob-vm-router",
+        "On one server after another: systemctl restart bob-vm-router",
     )
 
 
