@@ -34,6 +34,8 @@ def record(consul, title):
 def as_new_leader(consul, condition):
     courier = Courier("prod", consul, lambda: True)
     wait_for(lambda: courier.step(news=True) or condition(), what="the delivery", deadline=120)
+    for thread in courier._threads.values():  # or it would send beside the next leader
+        thread.join(120)
 
 
 def test_a_dead_target_is_reported_and_gets_its_messages_later_in_order(consul):
