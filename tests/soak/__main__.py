@@ -113,7 +113,7 @@ def judge(cloud, writers, watcher, results):
             yield f"{name} lost the writes {lost[:20]}"
         if each.vm["id"] not in watcher.seen:
             yield f"the vCPUs of {name} were never seen"
-    yield from (f"{vm} ran twice from {at[0]} to {at[-1]}" for vm, at in watcher.twice.items())
+    yield from (f"{vm} ran twice at {', '.join(at)}" for vm, at in watcher.twice.items())
 
 
 def judge_memory(watcher):
