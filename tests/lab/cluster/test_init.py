@@ -15,7 +15,7 @@ pytestmark = pytest.mark.install
 NETWORKS = ("mgmt", "storage", "tenant")
 # MB. An idle agent has 45; a leader that has just rolled services out holds the catalogue as well.
 MOST_MEMORY = 50
-CRYPTOGRAPHY = 11  # MB more in an agent that has issued certificates as the leader
+CRYPTOGRAPHY = 11  # MB more in an agent that has checked or issued certificates
 
 
 def test_every_agent_is_a_member_and_every_server_a_voter(cluster: Lab) -> None:
