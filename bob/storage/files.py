@@ -214,6 +214,13 @@ def config(storage: Storage, cluster: Cluster, node: Node) -> str:
         "bluestore_cache_size": LEAST_CACHE if emulated else cache,
     }
     if small:
+        # Autotuning never gives a monitor less than 128 MiB of cache, which fills over hours.
+        mon |= {
+            "mon_memory_autotune": "false",
+            "rocksdb_cache_size": 16777216,
+            "mon_rocksdb_options": "write_buffer_size=8388608,compression=kNoCompression,"
+            "level_compaction_dynamic_level_bytes=true",
+        }
         osd |= {
             "bluestore_rocksdb_options_annex": "write_buffer_size=16777216,"
             "max_total_wal_size=67108864",

@@ -60,6 +60,8 @@ def test_a_small_host_gets_small_daemons() -> None:
         found = read(files.config(small, cluster, node))["osd"]
         assert int(found["bluestore_cache_size"]) == files.LEAST_CACHE
         assert "osd_max_pg_log_entries" in found
+        assert "rocksdb_cache_size" in read(files.config(small, cluster, node))["mon"]
+    assert "rocksdb_cache_size" not in read(files.config(storage(), cluster, node))["mon"]
 
 
 def test_only_servers_hold_keys_and_nobody_else_reads_them() -> None:
