@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from http import HTTPStatus
 
 from bob.clients.consul import Consul
@@ -23,6 +23,25 @@ def is_active(api: Client, router: str) -> bool:
     return not found or any(
         each["alive"] and each.get("ha_state") in ("active", None) for each in found["agents"]
     )
+
+
+def queued(misses: Mapping[str, int], routers: Collection[str]) -> dict[str, int]:
+    """Return the misses of the existing routers, with new routers first. Pure."""
+    known = {ident: count for ident, count in misses.items() if ident in routers}
+    return {ident: 0 for ident in routers if ident not in known} | known
+
+
+def due(misses: Mapping[str, int]) -> list[str]:
+    """Choose the routers to check: the first suspects, and the first of the others. Pure."""
+    suspects = [ident for ident, count in misses.items() if count]
+    others = [ident for ident, count in misses.items() if not count]
+    return suspects[:AT_ONCE] + others[:AT_ONCE]
+
+
+def counted(misses: Mapping[str, int], active: Mapping[str, bool]) -> dict[str, int]:
+    """Count a round's results, and move its routers to the end of the queue. Pure."""
+    waiting = {ident: count for ident, count in misses.items() if ident not in active}
+    return waiting | {ident: 0 if up else misses[ident] + 1 for ident, up in active.items()}
 
 
 def finding(down: Sequence[Json]) -> Finding | None:
@@ -56,14 +75,9 @@ class Watcher:
             for each in api.listed(NETWORK, "/routers", "routers")
             if each["admin_state_up"] and each["external_gateway_info"]
         }
-        known = {ident: count for ident, count in self._misses.items() if ident in routers}
-        misses = self._misses = {ident: 0 for ident in routers if ident not in known} | known
-        suspects = [ident for ident, count in misses.items() if count]
-        others = [ident for ident, count in misses.items() if not count]
-        for ident in suspects[:AT_ONCE] + others[:AT_ONCE]:
-            count = 0 if is_active(api, ident) else misses[ident] + 1
-            del misses[ident]
-            misses[ident] = count
+        queue = queued(self._misses, routers)
+        active = {ident: is_active(api, ident) for ident in due(queue)}
+        misses = self._misses = counted(queue, active)
         self._api, self._rounds = api, self._rounds + 1
         # A new leader keeps its predecessor's finding until it could have confirmed it.
         if self._rounds >= MISSES or not any(misses.values()):
