@@ -8,6 +8,7 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from subprocess import TimeoutExpired
 from tempfile import TemporaryDirectory
@@ -113,6 +114,7 @@ def judge(cloud, writers, watcher, results):
             yield f"{name} lost the writes {lost[:20]}"
         if each.vm["id"] not in watcher.seen:
             yield f"the vCPUs of {name} were never seen"
+    tell(f"{len(watcher.paused)} QEMU processes had busy vCPU threads while paused")
     yield from (f"{vm} ran twice at {', '.join(at)}" for vm, at in watcher.twice.items())
 
 
@@ -138,7 +140,8 @@ def soak(cloud, home, seconds, seed):
     vms = cloud.asked("launch", "writer", "--count", "3", "--key", key, *ssh_guest.SIZE)["machines"]
     writers, failures = [Writer(each, key) for each in vms], []
     with ThreadPoolExecutor(len(writers) + 3) as pool:
-        loops = *(each.run for each in writers), watcher.watch_vms, watcher.watch_memory
+        memory = partial(watcher.watch_memory, REPORT.with_name("memory.csv"))
+        loops = *(each.run for each in writers), watcher.watch_vms, memory
         running = [pool.submit(each, over) for each in loops]
         commands = pool.submit(use, cloud, key, [each["name"] for each in vms], over)
         try:

@@ -14,7 +14,11 @@ WRITE = f"""while read n record; do
   echo "$n $record" | dd of=/dev/vda bs=4096 seek=$(({FIRST} + n)) conv=sync,fsync 2>&- || exit
   echo $n
 done"""
-OPTIONS = "BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null"
+# A restarted guest resets the connection at the next keepalive.
+OPTIONS = (
+    "BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null",
+    "ServerAliveInterval=5", "ServerAliveCountMax=60",
+)  # fmt: skip
 PAUSE = 2
 
 

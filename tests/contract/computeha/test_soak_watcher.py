@@ -6,21 +6,31 @@ from contextlib import ExitStack
 from uuid import uuid4
 
 from bob.waiting import wait_for
-from tests.soak.watching import Watcher
+from tests.soak import watching
 
 QEMU = "qemu-system-x86_64 -accel tcg -m 16 -nodefaults -display none -name vm,debug-threads=on"
 
 
-def test_only_two_running_copies_count():
-    doubled, migrating = str(uuid4()), str(uuid4())
-    watcher, over = Watcher(None), threading.Event()
+def test_only_two_running_copies_count(tmp_path, monkeypatch):
+    monkeypatch.setattr(watching, "LIBVIRT_STATES", tmp_path.relative_to("/"))
+    doubled, waiting, starting = (str(uuid4()) for _ in range(3))
+    copies = [
+        ([doubled], "running"),
+        ([doubled], None),  # libvirt has lost track of it
+        ([waiting], "running"),
+        ([waiting, "-S"], None),
+        ([starting], "running"),
+        ([starting], "paused"),  # with busy vCPU threads, as during its setup
+    ]
+    watcher, over = watching.Watcher(None), threading.Event()
     with ExitStack() as stack:
-        for words in ([doubled], [doubled], [migrating], [migrating, "-S"]):
-            stack.callback(
-                stack.enter_context(subprocess.Popen([*QEMU.split(), "-uuid", *words])).kill
-            )
+        for words, state in copies:
+            qemu = stack.enter_context(subprocess.Popen([*QEMU.split(), "-uuid", *words]))
+            stack.callback(qemu.kill)
+            if state:
+                status = f"<domstatus state='{state}' reason='unknown' pid='{qemu.pid}'>"
+                (tmp_path / f"{qemu.pid}.xml").write_text(status)
         threading.Thread(target=watcher.watch_vms, args=[over]).start()
         stack.callback(over.set)
         wait_for(lambda: len(watcher.twice.get(doubled, ())) >= 3, what="the copies", deadline=60)
-    assert migrating in watcher.seen
-    assert migrating not in watcher.twice
+    assert {waiting, starting} <= watcher.seen - watcher.twice.keys()
