@@ -233,6 +233,11 @@ _WORDS = (
         "Nova refuses {0} while the VM is {1}",
         "See: bob vm ls",
     ),
+    (
+        r"(?s)Unexpected API Error.*<class '([\w.]+)'>",
+        "Nova failed with {0}",
+        "See: bob doctor; bob logs nova",
+    ),
 )
 
 
@@ -276,4 +281,9 @@ def explain(error: Exception, user: str = "admin") -> BobError:
     status = getattr(error, "status_code", None) or getattr(error, "http_status", None)
     if status in (502, 503, 504):
         return Temporary("an OpenStack service is not responding", cure="See: bob status")
+    if isinstance(error, login.HttpError) and error.response is not None:
+        try:  # keystoneauth understands only Keystone's error bodies
+            exceptions.raise_from_response(error.response)
+        except exceptions.HttpException as parsed:
+            error = parsed
     return in_words(str(getattr(error, "details", None) or error))
