@@ -18,12 +18,13 @@ from tests import ledger
 from tests.lab import day_two, ssh_guest, tiny_guest
 from tests.lab.clouds import given_or_reduced, new_key
 from tests.lab.everyday import TINY, forget_failures, removing_new_vms, run
-from tests.lab.harness import LONG
+from tests.lab.harness import LONG, await_none
 from tests.soak import faults, watching
 from tests.soak.writers import Writer
 
 REPORT = ledger.ROOT / "dist/soak/report.txt"
 SCRATCH = "soak-scratch"
+BOOT_SECONDS = 90  # a restarted guest boots, and its writer reconnects
 WITHOUT_SCRATCH = "launch", "vm move", "backups run"  # the run may end before these
 
 
@@ -59,16 +60,25 @@ def use(cloud, key, guests, over):
 
 
 def await_health(cloud, writers):
+    """Wait until the cloud is healthy and all guests write. Return those that were late."""
     since = time.monotonic()
 
     def silent():
-        late = (each for each in writers if max([0, *each.acknowledged.values()]) < since)
-        return [f"{each.vm['name']} does not write" for each in late]
+        found = (each for each in writers if max([0, *each.acknowledged.values()]) < since)
+        return [f"{each.vm['name']} does not write" for each in found]
 
+    late = []
+    cloud.lab.sound(deadline=3 * LONG)
+    try:
+        await_none(silent, "the guests", BOOT_SECONDS)
+    except AssertionError:
+        late = [f"{each} {BOOT_SECONDS} s after Bob reported health" for each in silent()]
     cloud.lab.sound(silent, deadline=3 * LONG)
+    return late
 
 
 def inject(cloud, writers, seconds, seed):
+    """Inject faults until the time is up, and yield what went wrong."""
     lab, end = cloud.lab, time.monotonic() + seconds
     nodes = lab.status()["nodes"]
     servers, networks = [each["name"] for each in nodes if each["server"]], nodes[0]["networks"]
@@ -83,10 +93,10 @@ def inject(cloud, writers, seconds, seed):
             lab.bob("sandbox", "fault", *fault.words.split(), "--name", lab.sandbox.name)
             time.sleep(fault.seconds)
             if kind == "process":  # clearing the fault would start its unit
-                await_health(cloud, writers)
+                yield from await_health(cloud, writers)
         finally:
             lab.bob("sandbox", "fault", "clear", "--all", "--name", lab.sandbox.name)
-        await_health(cloud, writers)
+        yield from await_health(cloud, writers)
         tell(f"  healthy {time.monotonic() - began:.0f} s after its start")
         time.sleep(faults.PAUSE)
         if time.monotonic() >= end:
@@ -146,7 +156,9 @@ def soak(cloud, home, seconds, seed):
         commands = pool.submit(use, cloud, key, [each["name"] for each in vms], over)
         try:
             await_health(cloud, writers)
-            inject(cloud, writers, seconds, seed)
+            for failure in inject(cloud, writers, seconds, seed):
+                failures.append(failure)
+                tell(f"  {failure}")
         except (AssertionError, KeyboardInterrupt) as error:
             failures.append(f"stopped early: {str(error) or 'interrupted'}")
             tell(failures[-1])

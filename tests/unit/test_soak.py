@@ -1,9 +1,11 @@
-"""The soak test's faults, and its verdict on memory."""
+"""The soak test's faults, and its verdicts."""
 
 import itertools
+from unittest.mock import Mock
 
 import pytest
 
+from tests.soak import __main__ as soak
 from tests.soak import faults, watching
 
 HOSTS = ["n1", "n2", "n3"]
@@ -43,3 +45,11 @@ def test_a_reduced_cloud_keeps_its_server_and_gets_no_fault_of_an_absent_network
 )
 def test_only_steady_growth_is_a_leak(course, grows):
     assert watching.keeps_growing([*map(course, range(360))]) == grows
+
+
+def test_a_silent_guest_in_a_healthy_cloud_is_a_failure(monkeypatch):
+    monkeypatch.setattr(soak, "BOOT_SECONDS", 0)
+    busy = Mock(vm={"name": "busy"}, acknowledged={0: float("inf")})
+    silent = Mock(vm={"name": "silent"}, acknowledged={0: 0})
+    (failure,) = soak.await_health(Mock(), [busy, silent])
+    assert failure.startswith("silent does not write")
