@@ -40,7 +40,8 @@ class Facts:
     """The input of an audit.
 
     `capacities` comes from Placement. `running` holds each host's VMs by id suffix (see `ending`).
-    `unknown_disks` are the RBD images of VMs that Nova reports as nonexistent.
+    `unknown_disks` are the RBD images of VMs that Nova reports as nonexistent. `unbound` VMs have a
+    port that is not bound to their host.
     """
 
     servers: Sequence[Server]
@@ -51,6 +52,7 @@ class Facts:
     now: float = 0.0
     kvm: Mapping[str, bool] = field(default_factory=dict)
     groups: Sequence[host_groups.HostGroup] = ()
+    unbound: Sequence[Server] = ()
 
     def allowed(self, server: Server) -> frozenset[str] | None:
         """Return the hosts that a VM's host groups allow, or None for all."""
@@ -79,6 +81,7 @@ def judge(facts: Facts) -> dict[str, Any]:
         *map(_pre_ceph, closed),
         *_unknown(facts),
         *broken_vms.findings(facts.servers, facts.now),
+        *broken_vms.network_findings(facts.unbound),
         *_emulating(facts),
         *_misplaced(facts),
     )
@@ -215,7 +218,8 @@ class Auditor:
             return
         facts = self._sense(running, alive)
         found = judge(facts)
-        self._broken = broken_vms.among(facts.servers, facts.now)[: broken_vms.LISTED]
+        broken = broken_vms.among(facts.servers, facts.now)[: broken_vms.LISTED]
+        self._broken = [*broken, *facts.unbound]
         if before is None or before.json() != found:
             self._commit(self._consul.txn().set(CLOUD_AUDIT_KEY, json.dumps(found, indent=2)))
         self._last = running, time.monotonic()
@@ -239,6 +243,7 @@ class Auditor:
         nova = self._reader
         disks = set(ceph.images(POOL)) if ceph else set()
         servers = nova.servers()
+        unbound = broken_vms.unbound(servers, nova.ports())[: broken_vms.LISTED]
         owners = {image[:UUID_LENGTH] for image in disks if image[UUID_LENGTH:].startswith("_disk")}
         gone = {vm for vm in owners - {s.id for s in servers} if nova.server(vm) is None}
         left = disks.intersection(ceph.images(POOL)) if ceph and gone else set()
@@ -254,6 +259,7 @@ class Auditor:
                 for entry in self._consul.kv.list(COMPUTE_HOSTS)
             },
             groups=host_groups.of_aggregates(nova.aggregates()),
+            unbound=[vm for vm in unbound if nova.server(vm.id) == vm],  # else it has just moved
         )
 
     def _running(self) -> dict[str, set[str]]:

@@ -1,10 +1,12 @@
-"""Finds the VMs that are in ERROR, or stuck in a task state. Pure."""
+"""Finds the VMs that are in ERROR, stuck in a task state, or without network. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from bob.clients.openstack import Json
 from bob.services.nova import Server
+from computeha.evacuation.nova import host_name
 
 STUCK_SECONDS = 3600.0
 LISTED = 10
@@ -18,6 +20,34 @@ def among(servers: Sequence[Server], now: float) -> list[Server]:
         if each.host
         and (now - each.updated >= STUCK_SECONDS if each.task else each.state == "error")
     ]
+
+
+def unbound(servers: Sequence[Server], ports: Sequence[Json]) -> list[Server]:
+    """Return the running VMs with a port that is not bound to their host."""
+    hosts = {
+        (each.project, each.id): each.host
+        for each in servers
+        if each.state == "active" and not each.task
+        if each.specs.get("resources:VCPU") != "0"  # else it is a bare-metal machine
+    }
+    found = {
+        port["device_id"]
+        for port in ports
+        if (host := hosts.get((port["project_id"], port["device_id"])))
+        and port["device_owner"].startswith("compute:")
+        and (
+            host_name(port["binding:host_id"]) != host
+            or port["binding:vif_type"] == "binding_failed"
+        )
+    }
+    return [each for each in servers if each.id in found]
+
+
+def network_findings(servers: Sequence[Server]) -> Iterator[tuple[str, str, str]]:
+    """Yield (subject, problem, cure) for the result of `unbound`."""
+    for each in servers:
+        what = f"{each.name} has a port that is not bound to {each.host}, and passes no traffic"
+        yield "VM network", what, f"bob vm restart --hard {each.id}"
 
 
 def findings(servers: Sequence[Server], now: float) -> Iterator[tuple[str, str, str]]:

@@ -1,4 +1,4 @@
-"""The robot's read-only view of VMs and hosts in Nova and Placement."""
+"""The robot's read-only view of VMs and hosts in Nova, Placement and Neutron."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Any
 from bob.clients.openstack import (
     COMPUTE,
     IDENTITY,
+    NETWORK,
     NOVA_VERSION,
     PLACEMENT,
     Client,
@@ -48,7 +49,7 @@ class Server:
 class NovaReader:
     """Reads VMs, capacities and project names.
 
-    Errors of `Client` propagate. `alive` is called before each Nova or Placement request.
+    Errors of `Client` propagate. `alive` is called before each request except to Keystone.
     """
 
     def __init__(
@@ -79,6 +80,15 @@ class NovaReader:
         self._alive()
         found = self._api.find(COMPUTE, f"/servers/{ident}")
         return None if found is None else _server(found["server"])
+
+    def ports(self) -> list[Json]:
+        """List the ports of all projects."""
+
+        def get(query: Query) -> Json:
+            self._alive()
+            return self._api.ask(NETWORK, "GET", "/ports", query=query)
+
+        return [port for page in pages(get, "ports", {"limit": 200}) for port in page.items]
 
     def aggregates(self) -> list[Json]:
         """List Nova's host aggregates."""

@@ -27,6 +27,7 @@ from sidecars.compute import (
     firmware,
     leftovers,
     nas,
+    ports,
     remotefs,
     snapshots,
     volume_limits,
@@ -103,6 +104,7 @@ def main() -> None:
     firmware.install()
     leftovers.install()
     nas.install()
+    ports.install()
     remotefs.install()
     snapshots.install()
     volume_limits.install()

@@ -30,3 +30,33 @@ def test_a_vm_in_error_or_stuck_is_a_finding(host, state, task, age, expected):
 def test_many_are_counted():
     found = findings(*(Server(f"id{n}", f"vm{n}", "node-01", state="error") for n in range(50)))
     assert found[broken_vms.LISTED :] == ["40 more VMs are in ERROR or stuck"]
+
+
+ELSEWHERE = {"binding:host_id": "n2"}
+
+
+@pytest.mark.parametrize(
+    ("vm", "change", "named"),
+    [
+        ({}, {}, False),
+        ({}, {"binding:host_id": "n1.example.org"}, False),
+        ({}, ELSEWHERE, True),
+        ({}, {"binding:host_id": ""}, True),
+        ({}, {"binding:vif_type": "binding_failed"}, True),
+        ({"task": "migrating"}, ELSEWHERE, False),
+        ({"state": "stopped"}, ELSEWHERE, False),
+        ({"specs": {"resources:VCPU": "0"}}, ELSEWHERE, False),
+        ({}, ELSEWHERE | {"project_id": "another"}, False),
+        ({}, ELSEWHERE | {"device_owner": "trunk:subport"}, False),
+        ({}, ELSEWHERE | {"device_id": "another"}, False),
+    ],
+)
+def test_a_running_vm_needs_its_ports_on_its_host(vm, change, named):
+    servers = [Server("id", "web", "n1", project="lab", **{"state": "active", **vm})]
+    port = {
+        "device_id": "id", "device_owner": "compute:nova", "binding:host_id": "n1",
+        "project_id": "lab", "binding:vif_type": "ovs",
+    }  # fmt: skip
+    facts = audit.Facts(servers, {}, unbound=broken_vms.unbound(servers, [port | change]))
+    found = audit.judge(facts)["findings"]
+    assert [each["cure"] for each in found] == ["bob vm restart --hard id"] * named
