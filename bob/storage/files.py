@@ -223,7 +223,7 @@ def config(storage: Storage, cluster: Cluster, node: Node) -> str:
         }
         osd |= {
             "bluestore_rocksdb_options_annex": "write_buffer_size=16777216,"
-            "max_total_wal_size=67108864",
+            f"max_total_wal_size={(16 if emulated else 64) * 2**20}",  # bounds the memtables
             "osd_min_pg_log_entries": 100,
             "osd_max_pg_log_entries": 500,
         }
