@@ -1,10 +1,10 @@
-"""A VM gets its network after a missed Neutron event, and after a failed evacuation."""
+"""A VM gets its network after a missed Neutron event, and after a failed move."""
 
 from bob.cloud import defaults
 from bob.keys import CLOUD_AUDIT_KEY
 from tests.lab import tiny_guest
 from tests.lab.end_state import consul
-from tests.lab.everyday import MARKS, run, shown, tiny
+from tests.lab.everyday import MARKS, forget_failures, run, shown, tiny
 from tests.lab.harness import LONG, await_true
 
 pytestmark = MARKS
@@ -61,3 +61,33 @@ def test_a_port_on_another_host_is_reported_and_rebound(cloud, key):
     neutron.update_port(port.id, binding_host_id=other)
     cloud.bob("vm", "start", "astray")
     await_true(works, what="the port after a start", deadline=LONG, interval=1)
+
+
+def test_an_inactive_binding_blocks_no_migration_and_no_evacuation(cloud, key):
+    (vm,), api = tiny(cloud, key, "haunted"), cloud.openstack()
+    (port,), first = api.network.ports(device_id=vm["id"]), shown(cloud, "haunted")["host"]
+    second = "n2" if first == "n3" else "n3"
+    password = cloud.bob("config", "get", "nova", "--reveal", "service_password").strip()
+    as_nova = api.connect_as(username="nova", password=password, project_name="service")
+
+    def leave_binding(host):
+        body = {"binding": {"host": host}}
+        as_nova.network.post(f"/ports/{port.id}/bindings", json=body).raise_for_status()
+
+    def runs_elsewhere():
+        return any(vm["id"] in cloud.lab.on(each, "virsh list --uuid") for each in others)
+
+    leave_binding(second)
+    cloud.bob("vm", "move", "haunted", second)
+    assert shown(cloud, "haunted")["host"] == second
+    await_true(
+        lambda: len(api.network.get(f"/ports/{port.id}/bindings").json()["bindings"]) == 1,
+        what="the end of the migration", deadline=LONG, interval=1,
+    )  # fmt: skip
+    for each in (others := {"n1", "n2", "n3"} - {second}):
+        leave_binding(each)
+    forget_failures(cloud, second)
+    with cloud.without(second):
+        await_true(runs_elsewhere, what="the evacuation", deadline=LONG, interval=2)
+    found = api.network.get_port(port.id)
+    assert (found.binding_host_id, found.status) == (shown(cloud, "haunted")["host"], "ACTIVE")

@@ -76,3 +76,20 @@ def test_only_a_vms_own_host_takes_its_ports(method, elsewhere, host, task, rebo
     instance.get_by_uuid.return_value = SimpleNamespace(host=host, task_state=task)
     ports.rebind_before_start(Manager, Mock())
     assert getattr(Manager(), method)("context", instance) == rebound
+
+
+@pytest.mark.parametrize(
+    ("states", "deleted"),
+    [
+        ({"n1": "INACTIVE", "n2": "ACTIVE"}, True),
+        ({"n1": "ACTIVE", "n2": "INACTIVE"}, False),
+        ({"n1": "INACTIVE"}, False),
+        ({"n2": "ACTIVE"}, False),
+    ],
+)
+def test_only_this_hosts_inactive_binding_is_deleted(states, deleted):
+    neutron, instance = Mock(), Mock(get_network_info=lambda: [{"id": "unreadable"}, {"id": "p"}])
+    bindings = [{"host": host, "status": status} for host, status in states.items()]
+    neutron.get.side_effect = [OSError(), {"bindings": bindings}]
+    ports.delete_inactive_bindings(neutron, instance, "n1")
+    assert [each.args for each in neutron.delete_port_binding.mock_calls] == [("p", "n1")] * deleted
