@@ -116,7 +116,7 @@ def evacuate(
             continue
         waiting += 1
         placeless += each.was_refused
-        if each.vm.id not in progress.tries and each.vm.state is not VmState.STOPPED:
+        if _should_run(each):
             restart.append(each.vm.id)
         if each.waits:
             moving.append(each)
@@ -191,6 +191,17 @@ def _calls(evacuation: VmEvacuation) -> tuple[Call, ...]:
     first = (Call(Verb.RESET, vm.id),) if vm.state in RESET_FIRST else ()
     target, tried = evacuation.only_target or evacuation.other_target, evacuation.next_try()
     return (*unlock(vm), *first, Call(Verb.EVACUATE, vm.id, vm.name, target, tried))
+
+
+def _should_run(evacuation: VmEvacuation) -> bool:
+    """Return whether the VM's state shows that it ran.
+
+    After an attempt, a stopped VM may be in `error`, or briefly active. Any other state counts,
+    because the attempt may date from an earlier failure of the host.
+    """
+    state = evacuation.vm.state
+    unclear = evacuation.tried is not None and (state is VmState.ERROR or evacuation.waits)
+    return state is not VmState.STOPPED and not unclear
 
 
 def _was_off(evacuation: VmEvacuation, progress: Progress) -> str:

@@ -72,9 +72,9 @@ def _others_take_vms(run: Run, enabled: bool) -> None:
 def _starts_where_it_was(run: Run, refused: float) -> None:
     """`refused`: seconds until no other host has taken it."""
     _others_take_vms(run, False)
-    hands = Hands(run)
+    hands, before = Hands(run), len(run.world.nova.moves)
     hands.wire("cut", "h1", "storage")
-    run.until(lambda: len(run.world.nova.moves) > 1, refused)
+    run.until(lambda: len(run.world.nova.moves) > before + 1, refused)
     hands.mend("h1")
     run.until(lambda: hands.place("vm1") == "h1", SOON)
     _others_take_vms(run, True)
@@ -110,6 +110,13 @@ def a_host_that_no_other_replaces_does_not_return(run: Run) -> None:
     run.until(lambda: hands.moved("vm1", "h1"), 2000.0)
     hands.mend("h1")
     hands.settles(900.0)
+
+
+@scenario(100)
+def an_evacuation_fails_in_two_outages(run: Run) -> None:
+    """The first outage's attempts must not make a running VM look like a stopped one."""
+    _starts_where_it_was(run, 60.0)
+    _starts_where_it_was(run, 60.0)
 
 
 @scenario(44)
