@@ -229,7 +229,7 @@ _WORDS = (
         "To move it, add --cold.",
     ),
     (
-        r"Cannot '(\w+)' instance \S+ while it is in \w+ (\w+)",
+        r"Cannot '(?:os-)?(\w+)' instance \S+ while it is in \w+ (\w+)",
         "Nova refuses {0} while the VM is {1}",
         "See: bob vm ls",
     ),

@@ -10,6 +10,7 @@ from bob.cloud import room
 
 UNEXPECTED = "Unexpected API Error. Please report this.\n<class '{}'>"
 NO_NEUTRON = UNEXPECTED.format("neutronclient.common.exceptions.ServiceUnavailable")
+BUSY = "Cannot 'os-migrateLive' instance 641f while it is in task_state rebuilding"
 
 
 @pytest.mark.parametrize(
@@ -17,6 +18,7 @@ NO_NEUTRON = UNEXPECTED.format("neutronclient.common.exceptions.ServiceUnavailab
     [
         (500, "computeFault", NO_NEUTRON, "an OpenStack service cannot reach another one"),
         (500, "computeFault", UNEXPECTED.format("KeyError"), "Nova failed with KeyError"),
+        (409, "conflictingRequest", BUSY, "Nova refuses migrateLive while the VM is rebuilding"),
         (400, "badRequest", "marker not found", "OpenStack reported: marker not found"),
         (404, "NeutronError", "no such port", "OpenStack reported: no such port"),
         (403, "error", "not authorized", "OpenStack reported: not authorized"),
