@@ -14,10 +14,10 @@ WRITE = f"""while read n record; do
   echo "$n $record" | dd of=/dev/vda bs=4096 seek=$(({FIRST} + n)) conv=sync,fsync 2>&- || exit
   echo $n
 done"""
-# A restarted guest resets the connection at the next keepalive.
+# Reconnect after 40 s of silence: TCP's backoff could miss a restarted guest for two minutes.
 OPTIONS = (
     "BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null",
-    "ServerAliveInterval=5", "ServerAliveCountMax=60",
+    "ServerAliveInterval=5", "ServerAliveCountMax=8",
 )  # fmt: skip
 PAUSE = 2
 
