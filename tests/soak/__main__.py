@@ -73,7 +73,7 @@ def await_health(cloud, writers):
         await_none(silent, "the guests", BOOT_SECONDS)
     except AssertionError:
         late = [f"{each} {BOOT_SECONDS} s after Bob reported health" for each in silent()]
-    cloud.lab.sound(silent, deadline=3 * LONG)
+    cloud.lab.sound(silent, deadline=max(0, since + 3 * LONG - time.monotonic()))
     return late
 
 
