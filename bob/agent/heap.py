@@ -10,7 +10,7 @@ from functools import partial
 
 from bob.daemon.parts import Works, repeated
 
-SECONDS = 10.0  # a call takes less than a millisecond
+SECONDS = 10.0
 
 
 def works() -> Works:
