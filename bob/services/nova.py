@@ -63,12 +63,11 @@ class NovaReader:
 
     def servers(self) -> list[Server]:
         """List the VMs of all projects."""
-        return [_server(each) for each in self._pages("servers", {"all_tenants": 1})]
+        return [_server(each) for each in self._servers({})]
 
     def changes(self, since: float) -> Iterator[Mapping[str, Any]]:
         """Yield Nova's records of the VMs changed since a Unix time, including deleted ones."""
-        moment = iso(since)
-        return self._pages("servers", {"all_tenants": 1, "changes-since": moment, "limit": 200})
+        return self._servers({"changes-since": iso(since), "limit": 200})
 
     def projects(self) -> dict[str, str]:
         """Return project names by id."""
@@ -83,12 +82,7 @@ class NovaReader:
 
     def ports(self) -> list[Json]:
         """List the ports of all projects."""
-
-        def get(query: Query) -> Json:
-            self._alive()
-            return self._api.ask(NETWORK, "GET", "/ports", query=query)
-
-        return [port for page in pages(get, "ports", {"limit": 200}) for port in page.items]
+        return list(self._pages(NETWORK, "/ports", "ports", {"limit": 200}))
 
     def aggregates(self) -> list[Json]:
         """List Nova's host aggregates."""
@@ -97,13 +91,13 @@ class NovaReader:
 
     def hosts_up(self) -> set[str]:
         """Return the hosts whose nova-compute is up."""
-        found = self._pages("hypervisors", {}, "os-hypervisors", HYPERVISORS_VERSION)
+        found = self._hypervisors()
         return {host_name(each["service"]["host"]) for each in found if each["state"] == "up"}
 
     def capacities(self) -> dict[str, dict[str, int]]:
         """Return the total capacity, by resource class, of each host that accepts VMs."""
         found = {}
-        for each in self._pages("hypervisors", {}, "os-hypervisors", HYPERVISORS_VERSION):
+        for each in self._hypervisors():
             if (each["state"], each["status"]) != ("up", "enabled"):
                 continue
             self._alive()
@@ -117,13 +111,19 @@ class NovaReader:
                 }
         return found
 
+    def _servers(self, params: Query) -> Iterator[Json]:
+        return self._pages(COMPUTE, "/servers/detail", "servers", {"all_tenants": 1, **params})
+
+    def _hypervisors(self) -> Iterator[Json]:
+        path = "/os-hypervisors/detail"
+        return self._pages(COMPUTE, path, "hypervisors", {}, HYPERVISORS_VERSION)
+
     def _pages(
-        self, kind: str, params: Query, path: str = "", version: str = NOVA_VERSION
+        self, service: str, path: str, kind: str, params: Query, version: str = NOVA_VERSION
     ) -> Iterator[Json]:
         def get(query: Query) -> Json:
             self._alive()
-            url = f"/{path or kind}/detail"
-            return self._api.ask(COMPUTE, "GET", url, query=query, version=version)
+            return self._api.ask(service, "GET", path, query=query, version=version)
 
         return (item for page in pages(get, kind, params) for item in page.items)
 
