@@ -42,6 +42,7 @@ ExecStart=/usr/bin/python3 {home}/wire.py {wire}
 [Install]
 WantedBy=multi-user.target
 """
+# Without MALLOC_ARENA_MAX, glibc keeps a heap for each of nova-compute's libvirt and RBD threads.
 DAEMON = """\
 [Unit]
 Description={title}
@@ -54,7 +55,7 @@ ExecStart={command}
 Restart=always
 RestartSec=2
 SyslogIdentifier={program}
-Environment=REQUESTS_CA_BUNDLE=/etc/bob/{ca}
+Environment=REQUESTS_CA_BUNDLE=/etc/bob/{ca} MALLOC_ARENA_MAX=2
 TimeoutStopSec=10
 LimitNOFILE=65536
 {place}{version}
