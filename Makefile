@@ -101,32 +101,8 @@ else
 	@$(BIN)/python tests/sim/computeha/ha_campaign.py $(SEEDS) $(FIRST)
 endif
 
-bench: setup apt-test ## Measure commands, init, failover, services and operations
-	@$(BIN)/python tests/bench/init.py
-	@$(BIN)/python tests/bench/healing.py
-	@$(BIN)/python tests/bench/operations.py
-	@$(BIN)/python tests/bench/entry.py
-	@$(BIN)/python tests/bench/services.py
-	@$(BIN)/python -m tests.bench.database
-	@$(BIN)/python -m tests.bench.messaging
-	@$(BIN)/python -m tests.bench.queues
-	@$(BIN)/python -m tests.bench.storage
-	@$(BIN)/python -m tests.bench.backups
-	@$(BIN)/python -m tests.bench.monitoring
-	@$(BIN)/python -m tests.bench.metrics_store
-	@$(BIN)/python -m tests.bench.web
-	@$(BIN)/python -m tests.bench.sites
-	@$(BIN)/python -m tests.bench.scale
-	@$(BIN)/python -m tests.bench.cloud
-	@$(BIN)/python -m tests.bench.default_cost
-	@$(BIN)/python -m tests.bench.network_services
-	@$(BIN)/python -m tests.bench.storage_services
-	@$(BIN)/python -m tests.bench.s3_relay
-	@$(BIN)/python -m tests.bench.k8s
-	@$(BIN)/python tests/bench/ha_decision.py
-	@$(BIN)/python tests/bench/ha_peer.py
-	@$(BIN)/python tests/bench/ha_healing.py
-	@$(BIN)/python tests/bench/commands.py
+bench: setup apt-test ## The benchmarks. Skips what completed on this commit (ONLY="init web")
+	@$(BIN)/python -m tests.bench $(ONLY)
 
 soak: setup apt-test ## A cloud with writing guests under random faults (MINUTES=120, SEED=1)
 	@$(BIN)/python -m tests.soak $(MINUTES) $(SEED)
