@@ -20,6 +20,7 @@ from typing import Any
 
 from sidecars.compute import (
     allocations,
+    attachments,
     backups,
     ceph_queries,
     disk_bus,
@@ -97,6 +98,7 @@ def main() -> None:
 
     libvirt.virEventRegisterDefaultImpl()
     allocations.install()
+    attachments.install()
     backups.install()
     ceph_queries.install()
     disk_bus.install()
