@@ -10,7 +10,7 @@ from bob.errors import Permanent
 
 
 def startup(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
-    """Power all hosts on through their BMCs. The cloud then starts by itself."""
+    """Power all hosts on through their BMCs. The cloud then starts automatically."""
     from bob.power.startup import power_on
     from bob.state.operator_context import Context
 
