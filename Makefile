@@ -80,7 +80,7 @@ contract: apt-test
 
 # Simulations are CPU-bound, so they run at the lowest priority.
 sim: $(BIN)/.ready
-	@nice -n 19 $(PYTEST) --durations=5 --numprocesses=auto --dist=worksteal tests/sim
+	@nice -n 19 env $(PYTEST) --durations=5 --numprocesses=auto --dist=worksteal tests/sim
 
 # Tests marked `alone` run serially. Some start a dozen services and would starve other tests. In
 # others, an overloaded machine would make hosts lose their lease and kill their VMs.
