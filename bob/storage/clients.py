@@ -17,11 +17,8 @@ from computeha import ceph as compute_ha
 def users(storage: Storage) -> dict[str, Mapping[str, str]]:
     """Return the caps of each user. Pure."""
     found = {each: files.CAPS[each] for each in (*files.CLIENTS.values(), compute_ha.USER)}
-    nova = files.CLIENTS["compute"]
-    more = (
-        f"{files.RBD} pool={n}" for n, each in storage.pools.items() if each.application == "rbd"
-    )
-    found[nova] = {**found[nova], "osd": ", ".join((found[nova]["osd"], *sorted(more)))}
+    tiers = sorted(name for name, each in storage.pools.items() if each.application == "rbd")
+    found[files.CLIENTS["compute"]] = files.nova_caps(*tiers)
     for each in optional.of(storage).values():
         found |= {**each.users, **each.others}
     return found

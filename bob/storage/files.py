@@ -27,20 +27,39 @@ PART_FOR_STORAGE = 0.25  # of a host's memory
 BESIDE_CACHE = 2**30  # approximate memory that an OSD needs on top of its cache
 
 RBD = "profile rbd"
+
+
+def rbd_mon_caps(*pools: str) -> str:
+    """Return the monitor caps of a user who writes to these pools.
+
+    The OSD caps already allow snapshots there. But a request that a monitor forwards again after an
+    election carries only these caps, and would fail with EPERM.
+    """
+    snapshots = "allow command 'osd pool op unmanaged-snap' with poolname="
+    return ", ".join((RBD, *(snapshots + each for each in pools)))
+
+
+def nova_caps(*tiers: str) -> Mapping[str, str]:
+    """Return the caps of Nova's user, given the pools of the tiers."""
+    pools = "vms", "volumes", "images", *tiers
+    osd = ", ".join(f"{RBD} pool={each}" for each in pools)
+    return {"mon": rbd_mon_caps(*pools), "osd": osd, "mgr": f"{RBD} pool=vms"}
+
+
 CAPS: Mapping[str, Mapping[str, str]] = {
     "mon.": {"mon": "allow *"},
     ADMIN: {"mon": "allow *", "osd": "allow *", "mds": "allow *", "mgr": "allow *"},
-    "client.glance": {"mon": RBD, "osd": f"{RBD} pool=images", "mgr": f"{RBD} pool=images"},
+    "client.glance": {
+        "mon": rbd_mon_caps("images"),
+        "osd": f"{RBD} pool=images",
+        "mgr": f"{RBD} pool=images",
+    },
     "client.cinder": {
         "mon": RBD,
         "osd": f"{RBD} pool=volumes, {RBD} pool=vms, profile rbd-read-only pool=images",
         "mgr": f"{RBD} pool=volumes, {RBD} pool=vms",
     },
-    "client.nova": {
-        "mon": RBD,
-        "osd": f"{RBD} pool=vms, {RBD} pool=volumes, {RBD} pool=images",
-        "mgr": f"{RBD} pool=vms",
-    },
+    "client.nova": nova_caps(),
     compute_ha.USER: compute_ha.CAPS,
 }
 """The CephX capabilities of each entity. Service users are limited to the pools they need."""

@@ -11,7 +11,6 @@ off       force the VM off
 
 from __future__ import annotations
 
-import errno
 import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -23,13 +22,11 @@ from bob.agent.guests import Guest
 from bob.agent.machine import Ran
 from bob.agent.work import Work
 from bob.errors import Temporary
-from bob.waiting import Deadline, sleep
 from sidecars.compute import freezes
 from sidecars.compute.units import CEPH, CONFIG
 
 NAME = "guest"
 FREEZE_SECONDS, SNAPSHOT_SECONDS = 30, 30.0
-RETRY_PAUSES = 0.5, 1.0, 2.0  # short, because the guest is frozen
 
 
 def run(work: Work) -> dict[str, Any]:
@@ -97,11 +94,5 @@ def _snapshot(work: Work, guest: Guest) -> dict[str, Any]:
 
 
 def _create(work: Work, snapshot: str) -> Ran:
-    """Create an RBD snapshot. Ceph can refuse with EPERM while a monitor rejoins, so retry that."""
-    argv = "rbd", "--conf", str(CONFIG / CEPH), "--id", "nova", "snap", "create", snapshot
-    limit = Deadline(SNAPSHOT_SECONDS, work.deadline.clock)
-    for pause in RETRY_PAUSES:
-        if (ran := work.machine.run(*argv, timeout=limit.left())).code != errno.EPERM:
-            return ran
-        sleep(pause, limit.clock)
-    return work.machine.run(*argv, timeout=limit.left())
+    login = "--conf", str(CONFIG / CEPH), "--id", "nova"
+    return work.machine.run("rbd", *login, "snap", "create", snapshot, timeout=SNAPSHOT_SECONDS)

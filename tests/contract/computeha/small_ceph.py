@@ -1,4 +1,4 @@
-"""A real Ceph with one monitor and two OSDs in memory, from the packages of this Debian.
+"""A real Ceph with monitors and two OSDs in memory, from the packages of this Debian.
 
 They are unpacked into Bob's cache, not installed: nothing of them starts with this machine.
 """
@@ -62,8 +62,9 @@ def programs() -> Path:
 class SmallCeph:
     """`home` is for all that it writes. Belongs to the network of the thread that makes it."""
 
-    def __init__(self, home: Path, address: str = ADDRESS) -> None:
+    def __init__(self, home: Path, address: str = ADDRESS, monitors: int = 1) -> None:
         self._home, self._address = home, address
+        self._monitors = {f"mon{n}": f"[v2:{address}:{3300 + n}/0]" for n in range(monitors)}
         root = programs()
         libraries = root / "usr/lib/x86_64-linux-gnu"
         self.environment = {
@@ -76,7 +77,7 @@ class SmallCeph:
         self.config.write_text(
             f"""[global]
 fsid = {uuid.uuid4()}
-mon_host = [v2:{address}:3300/0]
+mon_host = {",".join(self._monitors.values())}
 public_addr = {address}
 run_dir = {home}
 admin_socket =
@@ -110,14 +111,14 @@ mon_data_avail_crit = 0
             self._key(own, f"osd.{number}", "allow profile osd", *everything)
             self._run("ceph-authtool", keys, "--import-keyring", own)
         self._run("ceph-authtool", keys, "--import-keyring", self._home / "admin")
-        place, map_ = self._home / "mon", self._home / "monmap"
-        fsid = self.config.read_text().split()[3]
-        first = ("a", f"[v2:{self._address}:3300/0]")
-        self._run("monmaptool", "--create", "--fsid", fsid, "--addv", *first, map_)
-        place.mkdir()
-        mon = ("ceph-mon", "-i", "a", "--mon-data", place)
-        self._run(*mon, "--mkfs", "--monmap", map_, "--keyring", keys)
-        self._start("mon", *mon, "-f")
+        fsid, map_ = self.config.read_text().split()[3], self._home / "monmap"
+        members = (word for each in self._monitors.items() for word in ("--addv", *each))
+        self._run("monmaptool", "--create", "--fsid", fsid, *members, map_)
+        for name in self._monitors:
+            (self._home / name).mkdir()
+            mon = ("ceph-mon", "-i", name, "--mon-data", self._home / name)
+            self._run(*mon, "--mkfs", "--monmap", map_, "--keyring", keys)
+            self._start(name, *mon, "-f")
         for number in range(2):
             data = self._home / f"osd{number}"
             osd = ("ceph-osd", "-i", str(number), "--osd-data", data, "--keyring", data / "keyring")

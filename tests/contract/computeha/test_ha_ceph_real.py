@@ -115,12 +115,12 @@ def test_a_host_that_is_shut_out_writes_nothing_any_more(tmp_path: Path) -> None
             assert storage.blocklist().addresses == frozenset()
             assert set(storage.blocklist().freed) == {OTHER, THIRD}
 
-            ceph.signal("mon", signal.SIGSTOP)
+            ceph.signal("mon0", signal.SIGSTOP)
             before = storage.blocklist()
             storage.ask(Shutout(block=(OTHER,)))
             assert storage.trouble
             assert storage.blocklist() is before
-            ceph.signal("mon", signal.SIGCONT)
+            ceph.signal("mon0", signal.SIGCONT)
         finally:
             writer.kill()
             writer.wait()

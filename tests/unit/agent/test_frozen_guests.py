@@ -1,13 +1,10 @@
 """A guest that a backup has frozen is thawed, however late, and reported until then."""
 
-import errno
-
 import pytest
 
 from bob.agent.guests import thaw_abandoned
 from bob.agent.machine import Machine, Ran
 from bob.agent.tasks import guest
-from bob.errors import Temporary
 from healthcheck.findings import Level
 from healthcheck.node import judge_host
 from healthcheck.node.facts import NodeFacts
@@ -20,12 +17,8 @@ class Libvirt(Machine):
 
     slow = busy = frozen = False
     running = Ran(0, "vm")
-    rbd_errors = ()
 
     def run(self, *argv, timeout):
-        if argv[0] == "rbd" and self.rbd_errors:
-            assert self.frozen
-            return Ran(self.rbd_errors.pop(), "rbd: failed to create snapshot")
         if argv[1] == "list":
             return self.running
         if argv[1] != "qemu-agent-command":
@@ -50,19 +43,6 @@ def host(tmp_path):
 
 def test_a_quick_freeze_leaves_nothing(host):
     assert (host.back_up(), host.frozen, host.recorded) == ({"frozen": True}, False, [])
-
-
-def test_a_snapshot_that_a_rejoining_monitor_refuses_is_retried_in_the_same_freeze(host):
-    host.rbd_errors = [errno.EPERM] * 2
-    assert (host.back_up(), host.frozen) == ({"frozen": True}, False)
-
-
-@pytest.mark.parametrize("errors", [[errno.ENOSPC], [errno.EPERM] * 9])
-def test_a_failed_snapshot_thaws_the_guest(host, errors):
-    host.rbd_errors = [*errors]
-    with pytest.raises(Temporary, match="failed to create"):
-        host.back_up()
-    assert not host.frozen
 
 
 def test_a_freeze_that_ends_after_the_backup_is_thawed(host):

@@ -100,7 +100,7 @@ def test_managers_run_where_bcrypt_refuses_them(tmp_path: Path, theirs: str, fou
 
 def test_users_may_do_what_their_service_needs() -> None:
     text = files.keyring({"client.nova": "k", "mgr.host1": "k"}, rights=True)
-    assert 'caps mon = "profile rbd"' in text
+    assert "caps mon = \"profile rbd, allow command 'osd pool op unmanaged-snap' with" in text
     assert "profile rbd pool=images" in text, "Nova writes snapshots there"
     assert 'caps mon = "allow profile mgr"' in text
     assert "caps" not in files.keyring({"client.nova": "k"})
