@@ -18,7 +18,7 @@ from bob import logs
 from bob.clients.consul import Consul
 from bob.daemon.metrics import MetricsServer, Sample, process
 from bob.daemon.parts import Beat, Part, tell_ready, tell_stopping, watch
-from healthcheck import numbers, records
+from healthcheck import nomad_metrics, numbers, records
 from healthcheck.config import HealthConfig
 from healthcheck.findings import Finding
 from healthcheck.metrics import part as collector
@@ -59,6 +59,7 @@ class Daemon:
         self._responder = Responder(config.echo_port, config.networks)
         self._cluster = _cluster_watch(config, address, run_dir)
         self._collector = collector.works(consul, config.node, lambda: self._facts)
+        self._nomad_metrics = nomad_metrics.works(config.nomad)
         self._metrics = MetricsServer(LOOPBACK, config.metrics_port, self._samples)
 
     def run(self) -> int:
@@ -88,7 +89,7 @@ class Daemon:
             "echo": self._responder.run,
             "metrics": self._metrics.run,
             **self._collector,
-            **(self._supervisor.works if self._supervises else {}),
+            **({**self._supervisor.works, **self._nomad_metrics} if self._supervises else {}),
         }
         if self._cluster is not None:
             works |= {"election": self._cluster.elect, "cluster": self._cluster.run}
