@@ -18,13 +18,13 @@ from tests import ledger
 from tests.lab import day_two, ssh_guest, tiny_guest
 from tests.lab.clouds import given_or_reduced, new_key
 from tests.lab.everyday import TINY, forget_failures, removing_new_vms, run
-from tests.lab.harness import LONG, await_none
+from tests.lab.harness import LONG
 from tests.soak import faults, watching
 from tests.soak.writers import Writer
 
 REPORT = ledger.ROOT / "dist/soak/report.txt"
 SCRATCH = "soak-scratch"
-BOOT_SECONDS = 90  # a restarted guest boots, and its writer reconnects
+IDLE_SECONDS = 90  # a restarted guest gets its address, and its writer reconnects
 WITHOUT_SCRATCH = "launch", "vm move", "backups run"  # the run may end before these
 
 
@@ -59,25 +59,28 @@ def use(cloud, key, guests, over):
     return results
 
 
-def await_health(cloud, writers):
-    """Wait until the cloud is healthy and all guests write. Return those that were late."""
-    since = time.monotonic()
+def await_health(cloud, writers, watcher):
+    """Wait until the cloud is healthy and all guests write. Return those that were late.
+
+    A guest's time counts only while its vCPU is idle: an emulated boot can wait minutes for CPU.
+    """
+    since, late = time.monotonic(), set()
+    cloud.lab.sound(deadline=3 * LONG)
+    healthy, busy = time.monotonic(), watcher.busy.copy()
 
     def silent():
-        found = (each for each in writers if max([0, *each.acknowledged.values()]) < since)
-        return [f"{each.vm['name']} does not write" for each in found]
+        found = [each.vm for each in writers if max([0, *each.acknowledged.values()]) < since]
+        for vm in found:
+            booting = watcher.busy[vm["id"]] - busy[vm["id"]]
+            if time.monotonic() - healthy - booting >= IDLE_SECONDS:
+                late.add(vm["name"])
+        return [f"{vm['name']} does not write" for vm in found]
 
-    late = []
-    cloud.lab.sound(deadline=3 * LONG)
-    try:
-        await_none(silent, "the guests", BOOT_SECONDS)
-    except AssertionError:
-        late = [f"{each} {BOOT_SECONDS} s after Bob reported health" for each in silent()]
     cloud.lab.sound(silent, deadline=max(0, since + 3 * LONG - time.monotonic()))
-    return late
+    return [f"{name} idled for {IDLE_SECONDS} s in a healthy cloud" for name in sorted(late)]
 
 
-def inject(cloud, writers, seconds, seed):
+def inject(cloud, writers, watcher, seconds, seed):
     """Inject faults until the time is up, and yield what went wrong."""
     lab, end = cloud.lab, time.monotonic() + seconds
     nodes = lab.status()["nodes"]
@@ -93,10 +96,10 @@ def inject(cloud, writers, seconds, seed):
             lab.bob("sandbox", "fault", *fault.words.split(), "--name", lab.sandbox.name)
             time.sleep(fault.seconds)
             if kind == "process":  # clearing the fault would start its unit
-                yield from await_health(cloud, writers)
+                yield from await_health(cloud, writers, watcher)
         finally:
             lab.bob("sandbox", "fault", "clear", "--all", "--name", lab.sandbox.name)
-        yield from await_health(cloud, writers)
+        yield from await_health(cloud, writers, watcher)
         tell(f"  healthy {time.monotonic() - began:.0f} s after its start")
         time.sleep(faults.PAUSE)
         if time.monotonic() >= end:
@@ -155,8 +158,8 @@ def soak(cloud, home, seconds, seed):
         running = [pool.submit(each, over) for each in loops]
         commands = pool.submit(use, cloud, key, [each["name"] for each in vms], over)
         try:
-            await_health(cloud, writers)
-            for failure in inject(cloud, writers, seconds, seed):
+            await_health(cloud, writers, watcher)
+            for failure in inject(cloud, writers, watcher, seconds, seed):
                 failures.append(failure)
                 tell(f"  {failure}")
         except (AssertionError, KeyboardInterrupt) as error:

@@ -4,7 +4,7 @@ import csv
 import re
 import statistics
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
@@ -31,6 +31,7 @@ class Watcher:
     def __init__(self, sandbox):
         self._sandbox = sandbox
         self.twice, self.seen, self.paused = defaultdict(list), set(), set()
+        self.busy = Counter()  # the seconds that a VM's vCPUs have run or waited for a CPU
         self.memory = defaultdict(list)  # anonymous MiB, by program, PID and start time
 
     def watch_memory(self, log, over):
@@ -54,6 +55,8 @@ class Watcher:
         while not over.wait(VM_SECONDS):
             now = dict(_vcpu_times())
             active = {copy for copy, used in now.items() if used > before.get(copy, used)}
+            for vm, pid in active:
+                self.busy[vm] += now[vm, pid] - before[vm, pid]
             paused = {(vm, pid) for vm, pid in active if _is_paused(pid)}
             ran = [vm for vm, _ in active - paused]
             both = {vm for vm in ran if ran.count(vm) > 1}
@@ -81,10 +84,12 @@ def _is_paused(pid):
 
 
 def _vcpu_times():
+    """Yield each QEMU's VM and PID, and the seconds that its vCPUs have run or been runnable."""
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError, ValueError):
             if (process / "comm").read_text().startswith("qemu-system"):
                 argv = (process / "cmdline").read_text().split("\0")
                 threads = (e for e in process.glob("task/*") if "CPU" in (e / "comm").read_text())
-                used = sum(int((each / "schedstat").read_text().split()[0]) for each in threads)
+                times = ((each / "schedstat").read_text().split()[:2] for each in threads)
+                used = sum(int(ran) + int(waited) for ran, waited in times) / 1e9
                 yield (argv[argv.index("-uuid") + 1], process.name), used

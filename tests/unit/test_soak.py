@@ -47,9 +47,16 @@ def test_only_steady_growth_is_a_leak(course, grows):
     assert watching.keeps_growing([*map(course, range(360))]) == grows
 
 
-def test_a_silent_guest_in_a_healthy_cloud_is_a_failure(monkeypatch):
-    monkeypatch.setattr(soak, "BOOT_SECONDS", 0)
-    busy = Mock(vm={"name": "busy"}, acknowledged={0: float("inf")})
-    silent = Mock(vm={"name": "silent"}, acknowledged={0: 0})
-    (failure,) = soak.await_health(Mock(), [busy, silent])
-    assert failure.startswith("silent does not write")
+def test_a_silent_guest_in_a_healthy_cloud_is_a_failure_unless_it_is_booting(monkeypatch):
+    monkeypatch.setattr(soak, "IDLE_SECONDS", 0)
+    last_writes = {"writing": float("inf"), "silent": 0, "booting": 0}
+    writers = [Mock(vm={"name": e, "id": e}, acknowledged={0: at}) for e, at in last_writes.items()]
+    cloud, watcher = Mock(), watching.Watcher(None)
+
+    def sound(silent=list, **_):
+        watcher.busy["booting"] += 600
+        silent()
+
+    cloud.lab.sound = sound
+    (failure,) = soak.await_health(cloud, writers, watcher)
+    assert failure.startswith("silent idled")

@@ -34,3 +34,4 @@ def test_only_two_running_copies_count(tmp_path, monkeypatch):
         stack.callback(over.set)
         wait_for(lambda: len(watcher.twice.get(doubled, ())) >= 3, what="the copies", deadline=60)
     assert {waiting, starting} <= watcher.seen - watcher.twice.keys()
+    assert watcher.busy[doubled] > 0
