@@ -31,6 +31,7 @@ from sidecars.compute import (
     ports,
     remotefs,
     snapshots,
+    stale_migrations,
     volume_limits,
 )
 from sidecars.runtime.files import write_durably
@@ -109,6 +110,7 @@ def main() -> None:
     ports.install()
     remotefs.install()
     snapshots.install()
+    stale_migrations.install()
     volume_limits.install()
     sys.exit(compute.main())
 
