@@ -54,9 +54,9 @@ class Watcher:
         before, suspects = {}, set()
         while not over.wait(VM_SECONDS):
             now = dict(_vcpu_times())
-            active = {copy for copy, used in now.items() if used > before.get(copy, used)}
+            active = {copy for copy, used in now.items() if used[0] > before.get(copy, used)[0]}
             for vm, pid in active:
-                self.busy[vm] += now[vm, pid] - before[vm, pid]
+                self.busy[vm] += (sum(now[vm, pid]) - sum(before[vm, pid])) / 1e9
             paused = {(vm, pid) for vm, pid in active if _is_paused(pid)}
             ran = [vm for vm, _ in active - paused]
             both = {vm for vm in ran if ran.count(vm) > 1}
@@ -84,12 +84,12 @@ def _is_paused(pid):
 
 
 def _vcpu_times():
-    """Yield each QEMU's VM and PID, and the seconds that its vCPUs have run or been runnable."""
+    """Yield each QEMU's VM and PID, and the nanoseconds that its vCPUs have run and waited."""
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError, ValueError):
             if (process / "comm").read_text().startswith("qemu-system"):
                 argv = (process / "cmdline").read_text().split("\0")
                 threads = (e for e in process.glob("task/*") if "CPU" in (e / "comm").read_text())
-                times = ((each / "schedstat").read_text().split()[:2] for each in threads)
-                used = sum(int(ran) + int(waited) for ran, waited in times) / 1e9
+                times = [(each / "schedstat").read_text().split() for each in threads]
+                used = [sum(int(each[column]) for each in times) for column in (0, 1)]
                 yield (argv[argv.index("-uuid") + 1], process.name), used
