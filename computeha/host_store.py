@@ -22,7 +22,7 @@ from typing import Protocol, Self
 from bob import logs
 from bob.clients.consul import Consul, UserEvent
 from bob.clients.consul.kv import WAIT_SECONDS
-from bob.clients.http import Refused
+from bob.clients.http import Refused, Unreachable
 from bob.daemon.codec import Shelf, dump
 from bob.daemon.parts import Beat
 from bob.errors import BobError, Permanent, Temporary
@@ -81,6 +81,8 @@ class Renewer:
         self._failed = dict.fromkeys(networks, float("-inf"))
         self._orders: dict[str, Order] = {}
         self.answered = answered
+        self.agent_down = float("-inf")
+        """When an agent last failed to accept a renewal although its network worked."""
 
     @property
     def orders(self) -> tuple[Order, ...]:
@@ -105,6 +107,8 @@ class Renewer:
             except BobError as error:
                 self._faults[network].failed(error)
                 self._failed[network] = self._now()
+                if network in well and isinstance(error, Unreachable) and not error.sent:
+                    self.agent_down = self._now()
                 continue
             self._faults[network].passed()
             self._everywhere.discard(network)

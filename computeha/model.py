@@ -87,6 +87,15 @@ class Times:
         """The seconds without a renewal after which a watchdog-armed host's VMs are dead."""
         return self.lease + self.kill + self.watchdog + self.margin
 
+    @property
+    def grace(self) -> float:
+        """The seconds by which a host may delay self-fencing while its Consul agent restarts.
+
+        Watchdog feeding ends as early as ever, so `silence` still holds. The kill starts before
+        feeding ends, and still has `kill` seconds before the reset.
+        """
+        return min(self.kill, self.watchdog / 2)
+
     def shorter(self, other: Times) -> Times:
         """Return the stricter of each value, for a host whose timeouts are being changed."""
         return Times(

@@ -38,11 +38,13 @@ class Found:
     """The observations that a decision is based on.
 
     `dead`: since the phase began, checks have found no VM and no nova-compute for long enough.
+    `agent_down`: when a Consul agent last failed to accept a renewal although its network worked.
     """
 
     boot_id: str
     orders: tuple[Order, ...] = ()
     dead: bool = False
+    agent_down: float = float("-inf")
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +65,8 @@ def decide(state: State, found: Found, now: float, wanted: Times, isolation: Iso
     """Decide what this host does next. `wanted` has its configured timeouts."""
     times = state.times.shorter(wanted)
     state = obey(state, found, now)
-    if lease_is_over(state, now, times, isolation):
+    grace = times.grace if found.agent_down > state.renewed else 0.0
+    if lease_is_over(state, now - grace, times, isolation):
         reason = f"no server has responded for {now - state.renewed:.1f} s"
         state = replace(state, phase=Phase.FENCING, since=now, reason=reason)
     if state.phase is Phase.FENCING and found.dead:

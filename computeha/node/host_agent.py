@@ -302,7 +302,9 @@ class Keeper:
         known = before
         if answered.sent != before.renewed:
             known = replace(before, renewed=answered.sent, times=answered.times)
-        found = Found(self._boot_id, self._renewer.orders, self._dead(known))
+        found = Found(
+            self._boot_id, self._renewer.orders, self._dead(known), self._renewer.agent_down
+        )
         now = self._now()
         decision = decide(known, found, now, self._times, self._isolation)
         state = decision.state

@@ -7,11 +7,12 @@ from dataclasses import replace
 import pytest
 
 from bob import keys
-from bob.clients.consul import KvEntry
+from bob.clients.consul import Consul, KvEntry
 from bob.cloud import crashes
 from bob.daemon.codec import dump, load
 from bob.errors import BobError, LockLost
 from computeha.evacuation.facts import Progress
+from computeha.host_store import Answered, ConsulHostStore, Renewer
 from computeha.leader.situation import Asked
 from computeha.leader.store import KEPT_HISTORY, ConsulLeaderStore
 from computeha.model import (
@@ -57,6 +58,14 @@ def test_a_renewal_writes_the_lease_and_reads_the_order(networks: HaNetworks) ->
     leader.look()
     assert (leader.leases("storage"), leader.leases("mgmt")) == ({HOST: newer}, {})
     assert leader.lease(HOST) == newer
+
+
+@pytest.mark.parametrize(("own", "noticed"), [(Own.WELL, True), (Own.SILENT, False)])
+def test_a_dead_agent_is_noticed_only_on_a_working_network(own: Own, noticed: bool) -> None:
+    store = ConsulHostStore({"mgmt": Consul("http://127.0.0.1:1", "")}, HOST, SIGNER)
+    renewer = Renewer(store, ["mgmt"], lambda: 5.0, Answered(0.0, Times()))
+    assert not renewer.renew(replace(LEASE, links={"mgmt": own}), wide=False)
+    assert (renewer.agent_down == 5.0) is noticed
 
 
 def test_a_renewal_that_arrives_late_undoes_nothing(networks: HaNetworks) -> None:

@@ -162,6 +162,31 @@ def an_agent_is_dead(run: Run) -> None:
     hands.stays(40)
 
 
+@scenario(61)
+def an_agent_restarts_during_an_election(run: Run) -> None:
+    """No network takes a renewal for longer than the lease, as on a host with only one."""
+    hands = Hands(run)
+    refused = {("h1", network) for network in NETWORKS}
+    run.world.unread |= refused
+    hands.wire("agents_down", "h1")
+    hands.stays(3)
+    hands.mend("h1")
+    hands.stays(6)
+    run.world.unread -= refused
+    hands.stays(40)
+
+
+@scenario(61)
+def no_agent_returns_and_the_vms_cannot_be_killed(run: Run) -> None:
+    """The grace period must not delay the watchdog, on which the evacuation relies."""
+    hands = Hands(run)
+    run.world.machines["h1"].stuck = True
+    hands.isolate("h1", "agents_down")
+    run.until(lambda: hands.moved("vm1", "h1"), SOON)
+    hands.mend("h1")
+    hands.settles()
+
+
 @scenario(23)
 def a_host_hears_and_is_not_heard(run: Run) -> None:
     """On two networks; its order and its answer go over the third one."""

@@ -24,7 +24,7 @@ from tests.sim.computeha.ha_turns import Process, Turns
 from tests.sim.computeha.ha_wires import NETWORKS, Gossip, Wire
 
 T = TypeVar("T")
-CALL_SECONDS = 1.0
+CALL_SECONDS, REFUSAL_SECONDS = 1.0, 0.05
 NOTICE_SECONDS = 15.0
 LOCK_TTL, LOCK_VALID = 10.0, 9.0
 
@@ -250,6 +250,9 @@ class World:
     def call(self, who: str, network: str, action: Callable[[Kv], T]) -> T:
         """A request to the KV of a network: it may be lost, unanswered, or late."""
         wire = self.wires[network]
+        if who in wire.agents_down:
+            self.turns.sleep(REFUSAL_SECONDS)
+            raise Unreachable("connection refused", sent=False)
         there, back = (False, False) if (who, network) in self.unread else wire.way(who)
         if there and back and self.lossy and self.chance.random() < self.lossy:
             there, back = self.chance.choice(((False, True), (True, False), (True, True)))

@@ -58,6 +58,23 @@ def test_the_lease_is_over(now, isolation, phase):
     assert step(OPEN, now, isolation=isolation).state.phase is phase
 
 
+@pytest.mark.parametrize(
+    ("agent_down", "now", "times", "phase"),
+    [
+        (102.0, 112.9, TIMES, Phase.OPEN),
+        (102.0, 113.0, TIMES, Phase.FENCING),
+        (112.9, 113.0, TIMES, Phase.FENCING),  # however long the agent stays down
+        (99.0, 108.0, TIMES, Phase.FENCING),  # before the last renewal
+        (102.0, 109.0, Times(kill=1.0), Phase.FENCING),  # while the watchdog is still fed
+        (102.0, 111.0, Times(watchdog=6.0), Phase.FENCING),  # in time to finish before the reset
+    ],
+)
+def test_a_restarting_agent_delays_the_kill_but_not_the_watchdog(agent_down, now, times, phase):
+    decision = decide(OPEN, Found("b1", agent_down=agent_down), now, times, Isolation.FENCE)
+    assert decision.state.phase is phase
+    assert decision.feed_until <= OPEN.renewed + times.lease + times.kill
+
+
 def test_the_stricter_times_count_while_they_change():
     was_longer = replace(OPEN, times=Times(lease=20.0))
     assert step(was_longer, 108.0).state.phase is Phase.FENCING
