@@ -62,7 +62,8 @@ class Facts:
 def judge(facts: Facts) -> dict[str, Any]:
     """Compute the audit result. No I/O.
 
-    `stranded` lists the hosts whose VMs would not fit elsewhere; `findings` is for `bob doctor`.
+    `stranded` lists the hosts whose VMs would not fit elsewhere. It and `broken_vms` are for
+    `bob status`, and `findings` is for `bob doctor`.
     """
     vms: dict[str, list[Demand]] = defaultdict(list)
     for server in facts.servers:
@@ -76,17 +77,21 @@ def judge(facts: Facts) -> dict[str, Any]:
         for host, units in facts.capacities.items()
     }
     stranded = failover.stranded({h: room for h, room in free.items() if h not in closed}, vms)
+    broken = (
+        *broken_vms.findings(facts.servers, facts.now),
+        *broken_vms.network_findings(facts.unbound),
+    )
     findings = (
         *_capacity(facts, free, stranded),
         *map(_pre_ceph, closed),
         *_unknown(facts),
-        *broken_vms.findings(facts.servers, facts.now),
-        *broken_vms.network_findings(facts.unbound),
+        *broken,
         *_emulating(facts),
         *_misplaced(facts),
     )
     return {
         "stranded": stranded,
+        "broken_vms": [f"{subject}: {what}" for subject, what, _ in broken],
         "findings": [dict(zip(("subject", "what", "cure"), f, strict=True)) for f in findings],
     }
 

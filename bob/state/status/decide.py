@@ -81,6 +81,7 @@ def decide(context: Context, snapshot: Snapshot, least: Least = one) -> ClusterS
         services=(*services, *_storage_of(snapshot.robot)),
         spare=spare_of(parts, nodes, snapshot, least),
         out_of_service=tuple(_out_of_service(snapshot.robot, nodes)),
+        broken_vms=() if isinstance(snapshot.robot, Unknown) else snapshot.robot.broken_vms,
     )
 
 

@@ -89,6 +89,8 @@ class RobotView:
     """Hosts whose VMs would not fit on the others."""
     out_of_service: Mapping[str, str] = field(default_factory=dict)
     """The stage of each host that compute HA is draining, fencing or unfencing."""
+    broken_vms: tuple[str, ...] = ()
+    """Describes the VMs that are in ERROR, stuck in a task state, or without network."""
 
 
 def at_work(operations: Iterable[OperationLine]) -> tuple[OperationLine, ...]:
@@ -330,7 +332,7 @@ def _robot(context: Context, tokens: Tokens) -> RobotView:
 def look_at_robot(consul: Consul) -> RobotView:
     """Read the robot's state with seven KV requests. Client errors propagate."""
     lock, stop = consul.kv.get(LEADER_KEY), consul.kv.get(PAUSE_KEY)
-    audit = consul.kv.get(CLOUD_AUDIT_KEY)
+    audit = found.json() if (found := consul.kv.get(CLOUD_AUDIT_KEY)) else {}
     return RobotView(
         leader=leader_of(lock),
         epoch=lock.lock_index if lock else 0,
@@ -342,7 +344,8 @@ def look_at_robot(consul: Consul) -> RobotView:
             if (nodes := entry.json().get("nodes"))
         },
         storage=_storage(consul.kv.get(f"{STORAGE}report")),
-        stranded=frozenset(audit.json()["stranded"] if audit else ()),
+        stranded=frozenset(audit.get("stranded", ())),
+        broken_vms=tuple(audit.get("broken_vms", ())),
         out_of_service={
             entry.key.removeprefix(HA_HOSTS): stage
             for entry in consul.kv.list(HA_HOSTS)

@@ -137,7 +137,7 @@ class ClusterStatus:
 
     `failures` describes failed operations that wait for the operator; the cluster itself may be
     fine. `spare` is None if too little is known. `out_of_service` describes the hosts that are up,
-    but that compute HA keeps from taking VMs.
+    but that compute HA keeps from taking VMs. `broken_vms` describes the VMs that need an operator.
     """
 
     cluster: str
@@ -150,6 +150,7 @@ class ClusterStatus:
     services: tuple[ServiceStatus, ...]
     spare: Spare | None = None
     out_of_service: tuple[str, ...] = ()
+    broken_vms: tuple[str, ...] = ()
 
     @property
     def healthy(self) -> bool:
@@ -159,7 +160,7 @@ class ClusterStatus:
     @property
     def complaints(self) -> tuple[str, ...]:
         """Everything that needs attention."""
-        return (*self.reasons, *self.out_of_service, *self.failures)
+        return (*self.reasons, *self.out_of_service, *self.failures, *self.broken_vms)
 
     def as_json(self) -> dict[str, Any]:
         """Return a JSON-serializable dict."""

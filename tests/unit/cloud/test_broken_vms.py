@@ -7,7 +7,9 @@ NOW = 1e9
 
 
 def findings(*servers):
-    return [each["what"] for each in audit.judge(audit.Facts(servers, {}, now=NOW))["findings"]]
+    found = audit.judge(audit.Facts(servers, {}, now=NOW))
+    assert len(found["broken_vms"]) == len(found["findings"])
+    return [each["what"] for each in found["findings"]]
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ import pytest
 
 from bob.commands._status import render
 from bob.daemon.codec import dump
-from bob.keys import HA_HOSTS
+from bob.keys import CLOUD_AUDIT_KEY, HA_HOSTS
 from bob.operations.record import Operation, State, StepRecord, StepState
 from bob.state.pause import Pause
 from bob.state.status.decide import decide
@@ -143,6 +143,15 @@ def test_it_is_read_from_the_kv() -> None:
     consul.session.destroy(session)
     seen = look_at_robot(consul)
     assert (seen.leader, seen.epoch) == ("", 1)
+
+
+def test_a_vm_in_error_degrades_the_cluster() -> None:
+    consul = FakeConsul(ConsulState(SimClock()))
+    consul.kv.put(CLOUD_AUDIT_KEY, '{"stranded": [], "findings": []}')  # from an older robot
+    assert look_at_robot(consul).broken_vms == ()
+    consul.kv.put(CLOUD_AUDIT_KEY, '{"stranded": [], "broken_vms": ["web is in ERROR"]}')
+    found = decide(context(), with_robot(broken_vms=look_at_robot(consul).broken_vms))
+    assert (found.healthy, found.complaints) == (False, ("web is in ERROR",))
 
 
 def test_the_stages_of_compute_ha_are_read_from_the_kv() -> None:
