@@ -6,11 +6,14 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
+from bob.clients.http import Unreachable
 from bob.errors import BobError
 from bob.operations.once import INTERRUPTIONS
+from bob.waiting import Clock, Deadline
 
 T = TypeVar("T")
 MOST_NAMED = 5
+FAILOVER_SECONDS, RETRY_SECONDS = 300.0, 20.0
 
 
 def each(work: Callable[[T], object], items: Iterable[T], workers: int) -> list[tuple[T, BobError]]:
@@ -35,6 +38,21 @@ def each(work: Callable[[T], object], items: Iterable[T], workers: int) -> list[
         failed = list(filter(None, threads.map(attempt, items)))
     if stopped:
         raise stopped[0]
+    return failed
+
+
+def through_failover(
+    work: Callable[[T], object], items: Iterable[T], workers: int, clock: Clock
+) -> list[tuple[T, BobError]]:
+    """Like `each`, but then retry the items for which an API was unreachable, for a few minutes."""
+    failed = each(work, items, workers)
+    deadline = Deadline(FAILOVER_SECONDS, clock)
+    while not deadline.passed():
+        if not (again := [item for item, error in failed if isinstance(error, Unreachable)]):
+            break
+        clock.sleep(RETRY_SECONDS)
+        failed = [one for one in failed if not isinstance(one[1], Unreachable)]
+        failed += each(work, again, workers)
     return failed
 
 

@@ -127,7 +127,8 @@ class Run:
         newest = records.newest(self._context.consul, self._context.target)
         sizes = {each.subject: each.stored for each in newest}
         ordered = sorted(self.chosen, key=lambda each: sizes.get(each.id, float("inf")))
-        for subject, error in pool.each(self._save, ordered, self._status.parallel):
+        workers, clock = self._status.parallel, self._context.clock
+        for subject, error in pool.through_failover(self._save, ordered, workers, clock):
             self._failures[self._key(subject)].append(f"the {subject.kind} {subject.name}: {error}")
         if self._fault:
             raise self._fault

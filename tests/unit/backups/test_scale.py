@@ -13,8 +13,10 @@ from bob.backups import decide, placement, pool, restic, retention
 from bob.backups.catalog import Backup, Catalog
 from bob.backups.records import Status
 from bob.backups.schedule import Change, changed, with_policy
+from bob.clients.http import Unreachable
 from bob.errors import LockLost, Permanent, UsageError
 from bob.state.routines import DAY, HOUR, WEEK, in_zone, last_due
+from tests.fakes.sim_clock import SimClock
 from tests.unit.backups.histories import START, add
 
 TB, BERLIN = 10**12, "Europe/Berlin"
@@ -88,6 +90,26 @@ def test_a_failure_or_a_long_backup_holds_up_no_other():
             others_done.set()
 
     assert [(item, str(error)) for item, error in pool.each(work, range(10), 2)] == [(1, "broken")]
+
+
+@pytest.mark.parametrize(("outage", "failed"), [(100, ["broken"]), (HOUR, ["broken", "vm"])])
+def test_a_run_outlasts_a_failover_but_not_an_outage(outage, failed):
+    clock, tries = SimClock(), Counter()
+    clock.sleep = clock.advance
+    began = clock.now()
+
+    def work(item):
+        tries[item] += 1
+        if item == "broken":
+            raise Permanent("broken")
+        if item == "vm" and clock.now() < began + outage:
+            raise Unreachable("503", sent=True)
+
+    found = pool.through_failover(work, ["vm", "broken", "image"], 2, clock)
+
+    assert [item for item, _ in found] == failed
+    assert tries["broken"] == tries["image"] == 1
+    assert clock.now() - began <= pool.FAILOVER_SECONDS + pool.RETRY_SECONDS
 
 
 def test_nothing_begins_after_the_lead_is_lost():
