@@ -58,6 +58,8 @@ def save(
         run=run,
         repositories=repositories,
     )
+    # First, because this fails while Keystone fails over, and a retry would dump everything again.
+    projects = tenancy.describe(Api(context), {e.project for e in covered}) if covered else {}
     parts = [_save_database(context, store, backup)] if SERVICE in view.services else []
     parts += _save_usage(context, store, backup)
     context.say("backing up Consul, Nomad and the secrets")
@@ -71,7 +73,7 @@ def save(
         "zone": store.zone,
         "subjects": {each.id: each.name for each in covered},
         "keep": {key: dict(each.keep) for key, each in policies.items()},
-        "tenancy": tenancy.describe(Api(context), {e.project for e in covered}) if covered else {},
+        "tenancy": projects,
     }
     return store.commit(backup.model_copy(update=fields), described)
 

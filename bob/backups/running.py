@@ -22,8 +22,6 @@ from bob.backups.records import DEFAULT
 from bob.backups.repositories import Repositories
 from bob.backups.restic import TargetFault
 from bob.backups.subjects import Subject
-from bob.errors import BobError
-from bob.operations.once import INTERRUPTIONS
 from bob.operations.step import OperationContext
 from bob.projects.api import Api
 
@@ -99,28 +97,27 @@ class Run:
 
     def save_cluster(self) -> None:
         """Back up the cluster's state, always into the first repository."""
-        context, ident, count = self._context, cloud_state.cluster_id(), self._listing.count
-        try:
-            with (
-                taking.alone(context, ident, WAIT_SECONDS),
-                self._target.using(1, (ident,)) as store,
-            ):
-                if not self._is_done(ident):
-                    context.say("backing up the cluster's state")
-                    store.repository.unlock()
-                    saved = cloud_state.save(
-                        context,
-                        store,
-                        self.covered,
-                        scheduled=self._scheduled,
-                        run=self.due,
-                        repositories=count,
-                    )
-                    self._target.add(saved)
-        except (*INTERRUPTIONS, TargetFault):
-            raise
-        except BobError as error:
+        idents, clock = [cloud_state.cluster_id()], self._context.clock
+        for _, error in pool.through_failover(self._save_cluster, idents, 1, clock):
+            if isinstance(error, TargetFault):
+                raise error
             self._failures[DEFAULT].append(f"the cluster's state: {error}")
+
+    def _save_cluster(self, ident: str) -> None:
+        context = self._context
+        with taking.alone(context, ident, WAIT_SECONDS), self._target.using(1, (ident,)) as store:
+            if not self._is_done(ident):
+                context.say("backing up the cluster's state")
+                store.repository.unlock()
+                saved = cloud_state.save(
+                    context,
+                    store,
+                    self.covered,
+                    scheduled=self._scheduled,
+                    run=self.due,
+                    repositories=self._listing.count,
+                )
+                self._target.add(saved)
 
     def save_subjects(self) -> None:
         """Back up the chosen subjects, smallest first. Raises if the whole target fails."""
