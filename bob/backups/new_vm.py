@@ -14,6 +14,7 @@ from bob.clients.openstack import COMPUTE, IMAGE, NETWORK, VOLUME, Json
 from bob.cloud import host_groups, site_dhcp
 from bob.errors import Permanent
 from bob.projects.api import Api
+from bob.projects.purge import is_deleting
 from bob.waiting import Deadline, wait_for
 from computeha.evacuation.nova import TOGETHER
 
@@ -216,9 +217,13 @@ def _keep_volumes(api: Api, server: str, description: Json) -> None:
 
 def remove(api: Api, label: str, deadline: Deadline) -> None:
     """Delete the labelled VM with its volumes and ports."""
-    if server := find(api, label):
-        api.delete(COMPUTE, f"/servers/{server['id']}")
-        wait_for(lambda: not find(api, label), what="its deletion", deadline=deadline, interval=1)
+
+    def gone() -> bool:
+        if (server := find(api, label)) and not is_deleting(server):  # also after a failed deletion
+            api.delete(COMPUTE, f"/servers/{server['id']}")
+        return not server
+
+    wait_for(gone, what="its deletion", deadline=deadline, interval=1)
     for port in _labelled(api, label):
         api.delete(NETWORK, f"/ports/{port['id']}")
     _tidy(api, label)

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from bob.cloud import access, site_dhcp
 from bob.cloud.defaults import Cloud, Size
-from bob.errors import UsageError
+from bob.errors import Permanent, UsageError
 from bob.machine.programs import attempt
 from bob.vms import nics
-from bob.waiting import wait_for
+from bob.waiting import Deadline, wait_for
 
 GONE_SECONDS = 600.0  # a VM that is still starting is deleted only once it has started
+DELETIONS, RETRY_SECONDS = 6, 10.0  # Nova gives up a deletion if Neutron or Cinder fails over
 IMAGE, USER = "bob-image", "bob-user"  # metadata: the VM may outlive its image
 TPM = "bob-tpm"  # metadata, also for compute HA
 # The login user of each distribution's cloud images, with a pattern for their names.
@@ -160,18 +162,38 @@ def id_of(name: str, known: Mapping[str, str]) -> str:
 def remove(cloud: Cloud, doomed: Sequence[Any]) -> None:
     """Delete VMs and wait; also remove their host keys and Bob's ports and floating IPs."""
     addresses = [described(cloud, each, {}).address for each in doomed]
-    left = {each.id: each.name for each in doomed}
-
-    def gone() -> bool:
-        return left.keys().isdisjoint(each.id for each in servers(cloud, details=False))
-
     with nics.released(cloud, doomed):
         for server in doomed:
             cloud.compute.delete_server(server)
-        what = f"{', '.join(left.values())} deleted"
-        wait_for(gone, what=what, deadline=GONE_SECONDS, interval=0.5, cure="See: bob vm ls")
+        _await_deletion(cloud, {each.id: each.name for each in doomed})
     for address in filter(None, addresses):
         forget(address)
+
+
+def _await_deletion(cloud: Cloud, names: Mapping[str, str]) -> None:
+    """Wait until these VMs are gone, and repeat a deletion that has left its VM in ERROR."""
+    failures, pause = Counter[str](), Deadline(RETRY_SECONDS)
+
+    def gone() -> bool:
+        return names.keys().isdisjoint(each.id for each in servers(cloud, details=False))
+
+    def retry() -> None:
+        nonlocal pause
+        if not pause.passed():
+            return
+        pause = Deadline(RETRY_SECONDS)
+        for each in servers(cloud, status="ERROR"):
+            if each.id in names and not each.task_state:
+                failures[each.id] += 1
+                if failures[each.id] >= DELETIONS:
+                    raise Permanent(
+                        f"Nova cannot delete {each.name}: {described(cloud, each, {}).fault}",
+                        cure="See bob doctor, then delete it again.",
+                    )
+                cloud.compute.delete_server(each)
+
+    what, cure = f"{', '.join(names.values())} deleted", "See: bob vm ls"
+    wait_for(gone, what=what, deadline=GONE_SECONDS, interval=0.5, cure=cure, meanwhile=retry)
 
 
 def forget(address: str) -> None:

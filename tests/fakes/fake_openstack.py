@@ -39,6 +39,7 @@ class FakeOpenStack:
     """Host -> totals and usage: {"VCPU": (4, 1), …}; "state", "status", "arch"."""
     refuse: dict[str, tuple[int, Json]] = field(default_factory=dict)
     away: int = 0  # so many questions about a server are not answered
+    failing_deletions: int = 0  # so many leave their server in ERROR
     """What is answered to whoever makes something in a folder."""
     fault: str = ""
     """Why no new server starts."""
@@ -203,6 +204,13 @@ class FakeOpenStack:
             return 200, {word: found}
         if ident not in there:
             return 404, {"error": {"message": f"no {ident}"}}
+        if method == "DELETE" and folder == "servers" and self.failing_deletions:
+            self.failing_deletions -= 1
+            there[ident] |= {
+                "status": "ERROR",
+                "fault": {"code": 500, "message": "Neutron is down"},
+            }
+            return 204, None
         if method == "DELETE":
             del there[ident]
             return 204, None

@@ -174,6 +174,16 @@ def test_machines_are_listed_shown_and_removed(
     assert cloud.there["servers"] == {}
 
 
+def test_a_failed_deletion_is_repeated_and_then_reported(cloud, capsys, monkeypatch):
+    monkeypatch.setattr(machines, "RETRY_SECONDS", 0.0)
+    monkeypatch.setattr(machines, "DELETIONS", 2)
+    said(capsys, "launch")
+    cloud.failing_deletions = 3
+    assert "cannot delete vm1: Neutron is down" in said(capsys, "vm", "rm", "vm1", "--yes", code=1)
+    assert said(capsys, "vm", "rm", "vm1", "--yes") == "vm1 deleted."
+    assert (cloud.failing_deletions, cloud.there["servers"]) == (0, {})
+
+
 QUOTA = "Quota exceeded for cores: Requested 1, but already used 20 of 20 cores"
 
 
