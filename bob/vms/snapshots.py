@@ -71,10 +71,15 @@ class Snapshot:
     def all_parts(self, cloud: Cloud) -> list[Any]:
         """Return all parts. Raises `Permanent` if the snapshot is incomplete."""
         found = [each for each in self.parts(cloud) if each.status == "available"]
-        if self.image.status != "active" or len(found) != self.expected:
+        incomplete = f"the snapshot {self.name} is incomplete"
+        if self.image.status != "active":
             raise Permanent(
-                f"the snapshot {self.name} is incomplete: its image is {self.image.status}, and it "
-                f"has {len(found)} of {self.expected} volumes",
+                f"{incomplete}: its image is {self.image.status}",
+                cure="If it is no longer in progress, it was interrupted: take another.",
+            )
+        if len(found) != self.expected:
+            raise Permanent(
+                f"{incomplete}: it has {len(found)} of {self.expected} volumes",
                 cure="Volumes need a root disk on Ceph, and an up-to-date cloud: bob deploy cloud",
             )
         return found
