@@ -16,7 +16,7 @@ from bob.vms import nics
 from bob.waiting import Deadline, wait_for
 
 GONE_SECONDS = 600.0  # a VM that is still starting is deleted only once it has started
-DELETIONS, RETRY_SECONDS = 6, 10.0  # Nova gives up a deletion if Neutron or Cinder fails over
+DELETIONS, RETRY_SECONDS = 12, 10.0  # Nova gives up a deletion if Neutron or Cinder fails over
 IMAGE, USER = "bob-image", "bob-user"  # metadata: the VM may outlive its image
 TPM = "bob-tpm"  # metadata, also for compute HA
 # The login user of each distribution's cloud images, with a pattern for their names.
