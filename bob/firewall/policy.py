@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 
 from bob.daemon import codec
@@ -54,7 +54,7 @@ class Policy:
 
     def dump(self) -> str:
         """Serialise the policy as JSON with sorted keys."""
-        return json.dumps(asdict(self), sort_keys=True)
+        return json.dumps(self, default=vars, sort_keys=True)
 
     @property
     def addresses(self) -> list[str]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from pydantic import BaseModel, ConfigDict
@@ -129,7 +130,7 @@ class ClusterView:
     nomad_known: bool = True
     firewall: str = ""
 
-    @property
+    @cached_property
     def servers(self) -> tuple[str, ...]:
         """Names of the nodes that should be servers, in the order of the inventory."""
         return tuple(
@@ -138,7 +139,7 @@ class ClusterView:
             if n.name in self.specs and self.specs[n.name].role == SERVER
         )
 
-    @property
+    @cached_property
     def clients(self) -> tuple[str, ...]:
         """Names of the nodes that should be clients."""
         return tuple(

@@ -100,8 +100,7 @@ def _spec(
 ) -> Submit | None:
     """Choose the next server change, if any. Clients in `last` are a last resort."""
     wanted, count = judge.wanted_servers(view), len(view.servers)
-    new = judge.best(view, last=last)
-    if count < wanted and new:
+    if count < wanted and (new := judge.best(view, last=last)):
         return Submit(Request("promote", new), f"{count} of {wanted} servers")
     for name, seconds in strayed.items():
         if seconds >= judge.STABLE_SECONDS and _strays(view, name):
