@@ -39,6 +39,7 @@ from bob.operations.record import new_id
 from tests.contract.backups.disks import master_key, rbd_of, running_ceph, sealed
 
 IMAGE, BLOCK = "vms/disk", 64 * 1024
+OVERHEAD = 2  # the OSDs took 16 GB for a disk of 10
 HISTORY = TypeAdapter(list[Backup])
 LAYOUTS = {
     "empty": [], "3,000 snapshots": [20], "30,000 snapshots": [25] * 8,
@@ -100,7 +101,15 @@ def plainly(rbd, images):
         return time.monotonic() - began
 
 
+def require_memory(gigabytes):
+    """Exit unless that much data fits into Ceph's memory: it would starve a running cloud."""
+    available = int(re.search(r"MemAvailable:\s*(\d+)", Path("/proc/meminfo").read_text())[1])
+    if available / 2**20 < (needed := OVERHEAD * gigabytes):
+        sys.exit(f"{gigabytes} GB of data need {needed} GB of free memory. Stop all sandboxes.")
+
+
 def one_disk(rbd, gigabytes):
+    require_memory(gigabytes)
     size = gigabytes * 2**30
     rbd.do("create", f"--size={gigabytes}G", IMAGE)
     write(rbd, range(0, size, 2**22), 2**22)
@@ -137,6 +146,7 @@ def save(target, image):
 
 def four_vms(rbd, gigabytes=1):
     images = [f"vms/vm{number}" for number in range(4)]
+    require_memory(len(images) * gigabytes)
     for each in images:
         rbd.do("create", f"--size={gigabytes}G", each)
         write(rbd, range(0, gigabytes * 2**30, 2**22), 2**22, each)
