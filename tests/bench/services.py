@@ -24,12 +24,13 @@ from bob.services.catalogue import Catalogue
 from bob.state.operator_context import Context
 from bob.waiting import wait_for
 from tests.lab.clouds import SERVICES, Cloud
-from tests.lab.end_state import nomad
+from tests.lab.end_state import consul, nomad
 from tests.lab.harness import Lab, power
 
 NAME = "bench-cloud"
 PATIENCE = 300.0
 DATA = "/var/lib/bob/mariadb /var/lib/bob/rabbitmq /var/lib/bob/glance"
+RECORDS = "galera/", "rabbitmq/"  # with these, the services would wait for their lost data
 
 
 def main(asked: list[str]) -> None:
@@ -93,11 +94,13 @@ def from_nothing(cloud: Cloud) -> None:
 
 
 def remove(cloud: Cloud, order: list[str]) -> None:
-    """All services and their data; what needs others goes first."""
+    """Remove the services, dependents first, with their data and their records of it."""
     for name in reversed(order):
         cloud.bob("undeploy", name, "--yes")
     for node in cloud.lab.sandbox.nodes:
         cloud.lab.on(node.name, f"rm -rf {DATA}")
+    for prefix in RECORDS:
+        consul(cloud.lab).kv.delete(prefix, recurse=True)
 
 
 def run_by_hand(cloud: Cloud, jobs: list[Any]) -> None:
