@@ -79,6 +79,8 @@ def compare(lab: Lab) -> None:
         before = busy(lab.sandbox)
         least = timed(functools.partial(floor, lab, ready_made))
         least_work = busy(lab.sandbox) - before
+        for node in lab.sandbox.nodes:  # after a timeout, Nomad starts without Consul too
+            lab.on(node.name, "systemctl is-active consul-mgmt")
         ratios.append(took / least)
         print(f"pair {pair}: init {took:.1f} s, floor {least:.1f} s, ratio {took / least:.2f}")
         print(f"  processors: init {work:.1f} s, floor {least_work:.1f} s; load before {load:.1f}")
@@ -161,8 +163,8 @@ def ready_made_archive(lab: Lab, node: str) -> bytes:
                 config = json.loads(content)
                 network = config["datacenter"].rpartition("-")[2]
                 token = secrets["consul_management"][network]
-                config["acl"]["tokens"] |= {"agent": token, "dns": token}
-                config["acl"]["tokens"].pop("default", None)
+                config["acl"]["tokens"] |= {"agent": token, "default": token}
+                config["acl"]["tokens"].pop("dns", None)
                 content = json.dumps(config).encode()
             if entry.name.endswith("nomad.json"):
                 config = json.loads(content)
