@@ -36,6 +36,7 @@ from bob.backups.retention import Rules
 from bob.backups.store import Store
 from bob.backups.target import Target
 from bob.operations.record import new_id
+from healthcheck.node import host
 from tests.contract.backups.disks import master_key, rbd_of, running_ceph, sealed
 
 IMAGE, BLOCK = "vms/disk", 64 * 1024
@@ -103,8 +104,7 @@ def plainly(rbd, images):
 
 def require_memory(gigabytes):
     """Exit unless that much data fits into Ceph's memory: it would starve a running cloud."""
-    available = int(re.search(r"MemAvailable:\s*(\d+)", Path("/proc/meminfo").read_text())[1])
-    if available / 2**20 < (needed := OVERHEAD * gigabytes):
+    if host.memory().available / 2**30 < (needed := OVERHEAD * gigabytes):
         sys.exit(f"{gigabytes} GB of data need {needed} GB of free memory. Stop all sandboxes.")
 
 

@@ -20,6 +20,7 @@ import bob.sandbox
 import bob.toolchain
 from bob.commands import shellenv
 from bob.errors import BobError
+from bob.keys import GALERA
 from bob.services.catalogue import Catalogue
 from bob.state.operator_context import Context
 from bob.waiting import wait_for
@@ -30,7 +31,7 @@ from tests.lab.harness import Lab, power
 NAME = "bench-cloud"
 PATIENCE = 300.0
 DATA = "/var/lib/bob/mariadb /var/lib/bob/rabbitmq /var/lib/bob/glance"
-RECORDS = "galera/", "rabbitmq/"  # with these, the services would wait for their lost data
+RECORDS = GALERA, "rabbitmq/"  # with these, the services would wait for their lost data
 
 
 def main(asked: list[str]) -> None:
