@@ -1,27 +1,75 @@
-"""A live migration that was requested while nova-compute was down leaves no VM in ERROR."""
+"""A live migration whose request waited for nova-compute's start leaves no VM in ERROR."""
 
+from contextlib import contextmanager
+from functools import partial
+
+from tests.lab import day_two
 from tests.lab.everyday import MARKS, shown, tiny
 from tests.lab.harness import LONG, await_true
 
 pytestmark = MARKS
+eventually = partial(await_true, deadline=LONG, interval=0.5)
+
+
+@contextmanager
+def frozen(cloud, host, then="CONT"):
+    """Freeze a host's nova-compute. It still counts as up."""
+    cloud.lab.on(host, "systemctl kill --signal=STOP nova-compute")
+    try:
+        yield
+    finally:
+        cloud.lab.on(host, f"systemctl kill --signal={then} nova-compute")
+
+
+def request(nova, vm, target):
+    action = {"os-migrateLive": {"host": target, "block_migration": "auto"}}
+    nova.post(f"/servers/{vm['id']}/action", json=action, microversion="2.68", raise_exc=True)
+
+
+def waiting(cloud, prefix):
+    """Return whether a queue of that name has an unacknowledged message."""
+    words = "rabbitmqctl", "--longnames", "-s", "list_queues", "-p", "nova"
+    rows = map(str.split, cloud.in_container("rabbitmq", "rabbitmq", *words).splitlines())
+    return any(row[0].startswith(prefix) and row[-1] != "0" for row in rows)
+
+
+def assert_refused(cloud, vm, host):
+    api = cloud.openstack()
+
+    def ended():
+        states = {each.status for each in api.compute.migrations(server_id=vm["id"])}
+        return states & {"error", "completed"}
+
+    def providers():
+        return {*api.placement.get(f"/allocations/{vm['id']}").json()["allocations"]}
+
+    eventually(ended, what="the end of the migration")
+    found = api.compute.get_server(vm["id"])
+    assert (found.status, found.task_state, found.compute_host) == ("ACTIVE", None, host)
+    assert "has restarted since" in cloud.lab.on(host, "journalctl -u nova-compute --since -10m")
+    source = api.placement.find_resource_provider(found.hypervisor_hostname).id
+    eventually(lambda: providers() == {source}, what="the VM's allocation on its own host")
+    cloud.bob("vm", "move", vm["name"])
 
 
 def test_a_migration_that_waited_for_nova_computes_start_is_refused(cloud, key):
-    (vm,), nova = tiny(cloud, key, "late"), cloud.openstack().compute
-    host, move = shown(cloud, "late")["host"], {"host": None, "block_migration": "auto"}
+    (vm,), host = tiny(cloud, key, "late"), shown(cloud, "late")["host"]
+    with frozen(cloud, host, then="KILL"):
+        request(cloud.openstack().compute, vm, None)
+    assert_refused(cloud, vm, host)
 
-    def ended():
-        states = {each.status for each in nova.migrations(server_id=vm["id"])}
-        return bool(states & {"error", "completed"})
 
-    cloud.lab.on(host, "systemctl kill --signal=STOP nova-compute")  # it still counts as up
-    try:
-        action = {"json": {"os-migrateLive": move}, "microversion": "2.68", "raise_exc": True}
-        nova.post(f"/servers/{vm['id']}/action", **action)
-    finally:
-        cloud.lab.on(host, "systemctl kill --signal=KILL nova-compute")
-    await_true(ended, what="the end of the migration", deadline=LONG, interval=2)
-    found = nova.get_server(vm["id"])
-    assert (found.status, found.task_state, found.compute_host) == ("ACTIVE", None, host)
-    assert "has restarted since" in cloud.lab.on(host, "journalctl -u nova-compute --since -10m")
-    cloud.bob("vm", "move", "late")
+def test_a_migration_whose_source_restarted_after_the_check_is_cancelled(cloud, key):
+    (vm,), nova = tiny(cloud, key, "later"), cloud.openstack().compute
+    host = shown(cloud, "later")["host"]
+    target = next(each for each in day_two.hosts(cloud.lab) if each != host)
+    with frozen(cloud, host):
+        request(nova, vm, target)
+        eventually(lambda: waiting(cloud, f"compute.{host}"), what="the target's question")
+        with frozen(cloud, target):
+            cloud.lab.on(host, "systemctl kill --signal=CONT nova-compute")
+            eventually(lambda: not waiting(cloud, f"compute.{host}"), what="its delivery")
+            eventually(lambda: waiting(cloud, "reply_"), what="the source's answer")
+            cloud.lab.on(host, "systemctl kill --signal=KILL nova-compute")
+            eventually(lambda: not nova.get_server(vm["id"]).task_state, what="its restart")
+    assert_refused(cloud, vm, host)
