@@ -23,7 +23,9 @@ def frozen(cloud, host, then="CONT"):
 
 def request(nova, vm, target):
     action = {"os-migrateLive": {"host": target, "block_migration": "auto"}}
-    nova.post(f"/servers/{vm['id']}/action", json=action, microversion="2.68", raise_exc=True)
+    url = f"/servers/{vm['id']}/action"
+    response = nova.post(url, json=action, microversion="2.68", raise_exc=True)
+    return response.headers["x-openstack-request-id"]
 
 
 def waiting(cloud, prefix):
@@ -63,13 +65,20 @@ def test_a_migration_whose_source_restarted_after_the_check_is_cancelled(cloud, 
     (vm,), nova = tiny(cloud, key, "later"), cloud.openstack().compute
     host = shown(cloud, "later")["host"]
     target = next(each for each in day_two.hosts(cloud.lab) if each != host)
+
+    def check(side):
+        url = f"/servers/{vm['id']}/os-instance-actions/{action}"
+        events = nova.get(url, microversion="2.68").json()["instanceAction"]["events"]
+        return next((e for e in events if e["event"].endswith(f"live_migrate_{side}")), {})
+
     with frozen(cloud, host):
-        request(nova, vm, target)
+        action = request(nova, vm, target)
+        eventually(lambda: check("destination"), what="the target's check")
         eventually(lambda: waiting(cloud, f"compute.{host}"), what="the target's question")
         with frozen(cloud, target):
             cloud.lab.on(host, "systemctl kill --signal=CONT nova-compute")
-            eventually(lambda: not waiting(cloud, f"compute.{host}"), what="its delivery")
-            eventually(lambda: waiting(cloud, "reply_"), what="the source's answer")
+            eventually(lambda: check("source").get("finish_time"), what="the source's check")
+            eventually(lambda: waiting(cloud, "reply_"), what="its answer")
             cloud.lab.on(host, "systemctl kill --signal=KILL nova-compute")
             eventually(lambda: not nova.get_server(vm["id"]).task_state, what="its restart")
     assert_refused(cloud, vm, host)
