@@ -28,14 +28,14 @@ def request(nova, vm, target):
     return response.headers["x-openstack-request-id"]
 
 
-def waiting(cloud, prefix):
-    """Return whether a queue of that name has an unacknowledged message."""
-    words = "rabbitmqctl", "--longnames", "-s", "list_queues", "-p", "nova"
-    rows = map(str.split, cloud.in_container("rabbitmq", "rabbitmq", *words).splitlines())
-    return any(row[0].startswith(prefix) and row[-1] != "0" for row in rows)
+def has_unread(cloud, host):
+    """Return whether more than heartbeats from RabbitMQ wait for a frozen nova-compute."""
+    pid = cloud.lab.on(host, "systemctl show --property MainPID --value nova-compute").strip()
+    sockets = cloud.lab.on(host, "ss -Htnp state established dport = :5671").splitlines()
+    return any(f"pid={pid}," in each and int(each.split()[0]) > 1000 for each in sockets)
 
 
-def assert_refused(cloud, vm, host):
+def assert_refused(cloud, vm, host, logged):
     api = cloud.openstack()
 
     def ended():
@@ -48,7 +48,7 @@ def assert_refused(cloud, vm, host):
     eventually(ended, what="the end of the migration")
     found = api.compute.get_server(vm["id"])
     assert (found.status, found.task_state, found.compute_host) == ("ACTIVE", None, host)
-    assert "has restarted since" in cloud.lab.on(host, "journalctl -u nova-compute --since -10m")
+    assert logged in cloud.lab.on(host, "journalctl -u nova-compute --since -10m")
     source = api.placement.find_resource_provider(found.hypervisor_hostname).id
     eventually(lambda: providers() == {source}, what="the VM's allocation on its own host")
     cloud.bob("vm", "move", vm["name"])
@@ -58,7 +58,7 @@ def test_a_migration_that_waited_for_nova_computes_start_is_refused(cloud, key):
     (vm,), host = tiny(cloud, key, "late"), shown(cloud, "late")["host"]
     with frozen(cloud, host, then="KILL"):
         request(cloud.openstack().compute, vm, None)
-    assert_refused(cloud, vm, host)
+    assert_refused(cloud, vm, host, "pre-check error: the source's nova-compute has restarted")
 
 
 def test_a_migration_whose_source_restarted_after_the_check_is_cancelled(cloud, key):
@@ -74,11 +74,11 @@ def test_a_migration_whose_source_restarted_after_the_check_is_cancelled(cloud, 
     with frozen(cloud, host):
         action = request(nova, vm, target)
         eventually(lambda: check("destination"), what="the target's check")
-        eventually(lambda: waiting(cloud, f"compute.{host}"), what="the target's question")
+        eventually(lambda: has_unread(cloud, host), what="the target's question")
         with frozen(cloud, target):
             cloud.lab.on(host, "systemctl kill --signal=CONT nova-compute")
             eventually(lambda: check("source").get("finish_time"), what="the source's check")
-            eventually(lambda: waiting(cloud, "reply_"), what="its answer")
+            eventually(lambda: has_unread(cloud, target), what="its answer")
             cloud.lab.on(host, "systemctl kill --signal=KILL nova-compute")
             eventually(lambda: not nova.get_server(vm["id"]).task_state, what="its restart")
-    assert_refused(cloud, vm, host)
+    assert_refused(cloud, vm, host, f"Cancelling the live migration of {vm['id']}")
