@@ -119,6 +119,12 @@ _ENVIRONMENT = """\
 LD_PRELOAD=libtcmalloc.so.4
 CEPH_USE_RANDOM_NONCE=1
 """
+# A preloaded tcmalloc keeps what a daemon frees, so its memory rises with every new peak of load.
+# Releasing it halves an OSD, but large writes then take more CPU: only small hosts do it.
+_RELEASE_MEMORY = """\
+TCMALLOC_AGGRESSIVE_DECOMMIT=true
+TCMALLOC_MAX_TOTAL_THREAD_CACHE_BYTES=8388608
+"""
 _UNIT = """\
 # Written by Bob; changes are lost.
 [Unit]
@@ -184,9 +190,10 @@ def files_of(
     own = (
         NodeFile(KEYRINGS[user], keyring({user: key}).encode(), 0o600) for user, key in keys.items()
     )
+    environment = _ENVIRONMENT + (_RELEASE_MEMORY if _is_small(storage, node) else "")
     return (
         NodeFile(CONFIG, config(storage, cluster, cluster.node(node)).encode()),
-        NodeFile(SETTINGS, _ENVIRONMENT.encode()),
+        NodeFile(SETTINGS, environment.encode()),
         NodeFile(f"{_PYTHON}/bcrypt.py", _BCRYPT.encode()),
         NodeFile(BLOCKDEV, blockdev_script().encode()),
         *units,
@@ -198,8 +205,6 @@ def config(storage: Storage, cluster: Cluster, node: Node) -> str:
     """Render a host's ceph.conf."""
     host = storage.hosts.get(node.name)
     emulated = host is not None and host.emulated
-    cache = cache_bytes(host.memory if host else 0, len(storage.disks_of(node.name)))
-    small = emulated or cache == LEAST_CACHE
     everywhere: dict[str, Any] = {
         "fsid": storage.fsid,
         "mon_host": storage.mon_host,
@@ -230,9 +235,9 @@ def config(storage: Storage, cluster: Cluster, node: Node) -> str:
     osd: dict[str, Any] = {
         "crush_location": f"root=default {RACK}={rack(node.zone)} {HOST}={node.name}",
         "bluestore_cache_autotune": "false",  # requires a build with tcmalloc
-        "bluestore_cache_size": LEAST_CACHE if emulated else cache,
+        "bluestore_cache_size": _osd_cache(storage, node.name),
     }
-    if small:
+    if _is_small(storage, node.name):
         # Autotuning never gives a monitor less than 128 MiB of cache, which fills over hours.
         mon |= {
             "mon_memory_autotune": "false",
@@ -248,6 +253,17 @@ def config(storage: Storage, cluster: Cluster, node: Node) -> str:
         }
     parts = {"global": everywhere, "mon": mon, "mgr": mgr, "osd": osd}
     return "# Written by Bob; changes are lost.\n" + ini(parts)
+
+
+def _osd_cache(storage: Storage, node: str) -> int:
+    host = storage.hosts.get(node)
+    if host is None or host.emulated:
+        return LEAST_CACHE
+    return cache_bytes(host.memory, len(storage.disks_of(node)))
+
+
+def _is_small(storage: Storage, node: str) -> bool:
+    return _osd_cache(storage, node) == LEAST_CACHE
 
 
 def client_config(storage: Storage, key: str) -> str:

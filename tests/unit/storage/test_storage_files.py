@@ -64,6 +64,14 @@ def test_a_small_host_gets_small_daemons() -> None:
     assert "rocksdb_cache_size" not in read(files.config(storage(), cluster, node))["mon"]
 
 
+def test_only_the_daemons_of_a_small_host_release_freed_memory() -> None:
+    for known, small in (storage(), 0), (storage(8 * GIB), 1), (storage(emulated=True), 1):
+        found = {each.path: each.content for each in files.files_of(known, describe(), "host1", {})}
+        lines = found[files.SETTINGS].decode().splitlines()
+        assert "LD_PRELOAD=libtcmalloc.so.4" in lines
+        assert lines.count("TCMALLOC_AGGRESSIVE_DECOMMIT=true") == small
+
+
 def test_only_servers_hold_keys_and_nobody_else_reads_them() -> None:
     cluster = describe()
     keys = dict.fromkeys(files.KEYRINGS, "the-key")
