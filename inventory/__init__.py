@@ -2,7 +2,8 @@
 
 - `names`: network and role names, and the error types.
 - `values`: value types, such as labels, addresses, ranges and paths.
-- `model`: frozen models that mirror the YAML file, and the choice of servers.
+- `model`: frozen models that mirror the YAML file.
+- `servers`: the choice of servers.
 - `document`: text decoding, and YAML parsing with the line of each key.
 - `facts`: a file's individually valid values, with their locations.
 - `rules`: cross-field validation and warnings.

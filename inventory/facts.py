@@ -18,16 +18,14 @@ from inventory.document import Document, Place, folder_of
 from inventory.model import (
     BMC_PORT,
     DEFAULT_ZONE,
-    FIVE_SERVERS_FROM,
     REDFISH,
     REDFISH_PORT,
     SINGLE_SERVER,
     ComputeHa,
     VmNetwork,
-    majority_zone,
-    server_count,
 )
 from inventory.names import COMPUTE, NetworkName
+from inventory.servers import FIVE_SERVERS_FROM, majority_zone, server_count
 from inventory.values import Address, Addresses, AddressRange, Cidr, FilePath, Label, Port, Servers
 
 PASSWORD_KINDS = ("password_file", "password_env", "password")

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from inventory import Cluster, choose_servers
-from inventory.model import deal, majority_zone, server_count
+from inventory.servers import deal, majority_zone, server_count
 
 
 def cluster_of(zones: str, **specs: object) -> Cluster:
