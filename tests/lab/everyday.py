@@ -34,6 +34,16 @@ def tiny(cloud: Cloud, key: str, *words: str) -> list[dict]:
 
 
 @contextmanager
+def frozen(cloud, host, then="CONT"):
+    """Freeze a host's nova-compute. It still counts as up."""
+    cloud.lab.on(host, "systemctl kill --signal=STOP nova-compute")
+    try:
+        yield
+    finally:
+        cloud.lab.on(host, f"systemctl kill --signal={then} nova-compute")
+
+
+@contextmanager
 def removing_new_vms(cloud: Cloud):
     """Delete the VMs that were created meanwhile, also after a failure."""
 

@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
-from tests.lab.everyday import MARKS, shown, tiny
+from tests.lab.everyday import MARKS, frozen, shown, tiny
 from tests.lab.harness import LONG, await_true
 
 pytestmark = MARKS
@@ -22,16 +22,13 @@ def test_a_deletion_that_nova_has_given_up_is_repeated(cloud, key):
 
     with ThreadPoolExecutor(1) as pool:
         with ExitStack() as outage:
-            on(host, "systemctl kill --signal=STOP nova-compute")
-            try:
+            with frozen(cloud, host):
                 removal = pool.submit(cloud.bob, "vm", "rm", "doomed", "--yes")
                 await_true(deleting, what="the start of the deletion", deadline=LONG, interval=1)
                 for ident, each in cloud.allocations("neutron").items():
                     on(each.node_name, f"docker pause neutron-{ident}")
                     outage.callback(on, each.node_name, f"docker unpause neutron-{ident} || true")
                 await_true(lambda: not cloud.instances("neutron"), what="the outage", deadline=LONG)
-            finally:
-                on(host, "systemctl kill --signal=CONT nova-compute")
             await_true(given_up, what="the failed deletion", deadline=LONG, interval=1)
         removal.result()
     assert nova.find_server(vm["id"]) is None

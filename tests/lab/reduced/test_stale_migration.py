@@ -1,24 +1,13 @@
 """A live migration whose request waited for nova-compute's start leaves no VM in ERROR."""
 
-from contextlib import contextmanager
 from functools import partial
 
 from tests.lab import day_two
-from tests.lab.everyday import MARKS, shown, tiny
+from tests.lab.everyday import MARKS, frozen, shown, tiny
 from tests.lab.harness import LONG, await_true
 
 pytestmark = MARKS
 eventually = partial(await_true, deadline=LONG, interval=0.5)
-
-
-@contextmanager
-def frozen(cloud, host, then="CONT"):
-    """Freeze a host's nova-compute. It still counts as up."""
-    cloud.lab.on(host, "systemctl kill --signal=STOP nova-compute")
-    try:
-        yield
-    finally:
-        cloud.lab.on(host, f"systemctl kill --signal={then} nova-compute")
 
 
 def request(nova, vm, target):
