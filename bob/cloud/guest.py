@@ -133,7 +133,7 @@ def _make(folder: Path, _: IO[str], *, layers: Sequence[Layer], release: str, sa
         part.mkdir()
     raw = folder / "disk.raw"
     environment = {
-        **os.environ,
+        **apt.chroot_environment(),
         **{name: str(part) for name, part in parts.items()},
         "LOWER": ":".join(str(each.diff) for each in reversed(layers)),
         "RAW": str(raw),

@@ -76,7 +76,7 @@ class Layering:
         self._say = say
         self._signed = "--no-check-gpg" if apt.unsigned() else f"--keyring={keys}"
         self._fetched: set[Path] = set()
-        self._environment = apt.proxy_environment() | {
+        self._environment = apt.chroot_environment() | {
             "SOURCE_DATE_EPOCH": str(archive.BUILT),  # fixes the last-change date in /etc/shadow
         }
 

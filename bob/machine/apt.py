@@ -178,6 +178,12 @@ def proxy_environment() -> dict[str, str]:
     return environment
 
 
+def chroot_environment() -> dict[str, str]:
+    """Return `proxy_environment` without the temporary directories, which a chroot lacks."""
+    temporary = {"TEMP", "TMP", "TMPDIR"}
+    return {name: value for name, value in proxy_environment().items() if name not in temporary}
+
+
 class _Source(NamedTuple):
     """An apt source. The keys of `options` are lowercase, such as "signed-by"."""
 

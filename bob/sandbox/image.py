@@ -55,7 +55,7 @@ def _debootstrap(wanted: Recipe, root: Path, lock: IO[str], say: Say) -> None:
             wanted.release, str(root), apt.mirror(),
         ],
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-        pass_fds=[lock.fileno()], env=apt.proxy_environment(),
+        pass_fds=[lock.fileno()], env=apt.chroot_environment(),
     )  # fmt: skip
     assert process.stdout is not None  # noqa: S101 (we asked for the pipe)
     last: deque[str] = deque(maxlen=LINES_KEPT_FOR_ERRORS)

@@ -203,5 +203,5 @@ def _install(
     Children().run(
         [*NAMESPACES, "sh", "-c", store.script()],
         seconds=SECONDS,
-        env=apt.proxy_environment() | settings,
+        env=apt.chroot_environment() | settings,
     )

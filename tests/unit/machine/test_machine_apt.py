@@ -115,3 +115,10 @@ def test_without_a_mirror_the_variable_is_named_and_wins(
     assert apt.MIRROR_VARIABLE in refused.value.cure
     monkeypatch.setenv(apt.MIRROR_VARIABLE, "http://own.example/debian")
     assert apt.mirror(tmp_path) == "http://own.example/debian"
+
+
+def test_a_chroot_gets_the_proxy_but_not_the_temporary_directory(monkeypatch):
+    monkeypatch.setenv("TMPDIR", "/run/user/0")
+    monkeypatch.setenv("http_proxy", "http://proxy.example:3128")
+    found = apt.chroot_environment()
+    assert (found.get("TMPDIR"), found["http_proxy"]) == (None, "http://proxy.example:3128")
