@@ -77,9 +77,12 @@ def judge(facts: Facts) -> dict[str, Any]:
         for host, units in facts.capacities.items()
     }
     stranded = failover.stranded({h: room for h, room in free.items() if h not in closed}, vms)
+    strays = broken_vms.strays(facts.servers, facts.running)
+    unbound = [each for each in facts.unbound if all(each != vm for vm, _ in strays)]
     broken = (
+        *broken_vms.stray_findings(strays, facts.running, facts.now),
         *broken_vms.findings(facts.servers, facts.now),
-        *broken_vms.network_findings(facts.unbound),
+        *broken_vms.network_findings(unbound),
     )
     findings = (
         *_capacity(facts, free, stranded),
@@ -227,7 +230,8 @@ class Auditor:
         self._broken = [*broken, *facts.unbound]
         if before is None or before.json() != found:
             self._commit(self._consul.txn().set(CLOUD_AUDIT_KEY, json.dumps(found, indent=2)))
-        self._last = running, time.monotonic()
+        settled = not broken_vms.strays(facts.servers, facts.running)
+        self._last = (running if settled else None), time.monotonic()
 
     def _has_changed(self, servers: Sequence[Server]) -> bool:
         """Return whether any of these VMs changed or was deleted. Cheaper than a full listing."""

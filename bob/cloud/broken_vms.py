@@ -1,14 +1,16 @@
-"""Finds the VMs that are in ERROR, stuck in a task state, or without network. Pure."""
+"""Finds the VMs that are in ERROR, stuck in a task, on the wrong host or without network. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from bob.clients.openstack import Json
 from bob.services.nova import Server
 from computeha.evacuation.nova import host_name
+from computeha.model import ending
 
 STUCK_SECONDS = 3600.0
+SETTLED_SECONDS = 30.0  # after a move, its source may still report the VM
 LISTED = 10
 
 
@@ -41,6 +43,34 @@ def unbound(servers: Sequence[Server], ports: Sequence[Json]) -> list[Server]:
         )
     }
     return [each for each in servers if each.id in found]
+
+
+def strays(
+    servers: Sequence[Server], running: Mapping[str, Collection[str]]
+) -> list[tuple[Server, str]]:
+    """Return each VM without a task that runs on another host than Nova's, with that host."""
+    idle = {ending(each.id): each for each in servers if not each.task}
+    return [
+        (idle[vm], host)
+        for host, vms in sorted(running.items())
+        for vm in sorted(vms)
+        if vm in idle and idle[vm].host != host
+    ]
+
+
+def stray_findings(
+    found: Sequence[tuple[Server, str]], running: Mapping[str, Collection[str]], now: float
+) -> Iterator[tuple[str, str, str]]:
+    """Yield (subject, problem, cure) for the result of `strays`."""
+    for vm, host in [each for each in found if now - each[0].updated >= SETTLED_SECONDS][:LISTED]:
+        restart = f"openstack server unlock {vm.id}; bob vm restart --hard {vm.id}"
+        if ending(vm.id) in running.get(vm.host, ()):
+            what = f"{vm.name} runs on both {vm.host} and {host}, which can corrupt its disks"
+            stop = f"At once, on {host}: virsh destroy {vm.id}"
+        else:
+            what = f"{vm.name} runs on {host}, but Nova has it on {vm.host or 'no host'}"
+            stop = f"On {host}: virsh shutdown {vm.id}"
+        yield "VM host", what, f"{stop}. Once it is off there: {restart}"
 
 
 def network_findings(servers: Sequence[Server]) -> Iterator[tuple[str, str, str]]:

@@ -2,6 +2,7 @@ import pytest
 
 from bob.cloud import audit, broken_vms
 from bob.services.nova import Server
+from computeha.model import ending
 
 NOW = 1e9
 
@@ -62,3 +63,26 @@ def test_a_running_vm_needs_its_ports_on_its_host(vm, change, named):
     facts = audit.Facts(servers, {}, unbound=broken_vms.unbound(servers, [port | change]))
     found = audit.judge(facts)["findings"]
     assert [each["cure"] for each in found] == ["bob vm restart --hard id"] * named
+
+
+VM = "0b6e3c52-7f0a-4d55-9c1e-5a2f8d417c90"
+
+
+@pytest.mark.parametrize(
+    ("hosts", "task", "age", "expected"),
+    [
+        ("n1", "", 60, []),
+        ("n2", "", 60, ["web runs on n2, but Nova has it on n1"]),
+        ("n1 n2", "", 60, ["web runs on both n1 and n2, which can corrupt its disks"]),
+        ("n1 n2", "migrating", 60, []),
+        ("n1 n2", "", 5, []),
+    ],
+)
+def test_a_vm_on_another_host_is_reported_and_gets_no_advice_to_just_restart(
+    hosts, task, age, expected
+):
+    vm = Server(VM, "web", "n1", state="active", task=task, updated=NOW - age)
+    running = {host: {ending(VM)} for host in hosts.split()}
+    unbound = [vm] if "n2" in hosts and not task else []
+    found = audit.judge(audit.Facts([vm], {}, running, now=NOW, unbound=unbound))
+    assert found["broken_vms"] == [f"VM host: {each}" for each in expected]
