@@ -10,7 +10,7 @@ A move replaces each volume's attachment in several requests to Cinder. An inter
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -36,6 +36,12 @@ def leftovers(attachments: Iterable[Any], volumes: Sequence[Any]) -> list[str]:
     """Return the ids of these volumes' attachments that Nova does not use. Pure."""
     used = {each.volume_id: each.attachment_id for each in volumes}
     return [each.id for each in attachments if used.get(each.volume_id, each.id) != each.id]
+
+
+def attachment_to_keep(hosts: Mapping[str, str], used: str, host: str) -> str:
+    """Choose the attachment to `host`, given each one's host by id; "" if there is none. Pure."""
+    own = [each for each, there in hosts.items() if there == host]
+    return used if used in own else next(iter(own), "")
 
 
 @dataclass(frozen=True)
@@ -151,6 +157,33 @@ def reattach_in_reboot(manager: Any, nova: Nova) -> None:
         drop_detached(self, context, instance, mappings)
 
     manager._delete_dangling_bdms = checking
+
+
+def keep_those_of_its_host(manager: Any, context: Any, instance: Any) -> None:
+    """Leave each of a VM's volumes attached to the VM's host alone, after a live migration.
+
+    Call this on the target. Nova switches to the target's attachments before the memory is copied.
+    """
+    from nova.virt.block_device import convert_volume
+    from nova.volume.cinder import cinderclient
+
+    cinder = manager.volume_api
+    for volume in _volumes(instance.get_bdms()):
+        listed = cinderclient(context).volumes.get(volume.volume_id).attachments
+        hosts = {
+            e["attachment_id"]: e["host_name"] for e in listed if e["server_id"] == instance.uuid
+        }
+        if not (kept := attachment_to_keep(hosts, volume.attachment_id, instance.host)):
+            continue
+        if kept != volume.attachment_id:
+            manager.remove_volume_connection(context, volume.volume_id, instance)
+            volume.attachment_id = kept
+            volume.save()
+            mapping = convert_volume(volume)
+            mapping.refresh_connection_info(context, instance, cinder, manager.driver)
+        for each in hosts.keys() - {kept}:
+            LOG.warning("Deleting the leftover attachment %s of %s", each, instance.uuid)
+            cinder.attachment_delete(context, each)
 
 
 def install() -> None:

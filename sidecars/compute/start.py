@@ -19,11 +19,13 @@ from pathlib import Path
 from typing import Any
 
 from sidecars.compute import (
+    abandoned_migrations,
     allocations,
     attachments,
     backups,
     ceph_queries,
     disk_bus,
+    double_starts,
     evacuations,
     firmware,
     leftovers,
@@ -98,6 +100,7 @@ def main() -> None:
     import libvirt
 
     libvirt.virEventRegisterDefaultImpl()
+    abandoned_migrations.install()
     allocations.install()
     attachments.install()
     backups.install()
@@ -112,6 +115,7 @@ def main() -> None:
     snapshots.install()
     stale_migrations.install()
     volume_limits.install()
+    double_starts.install()
     sys.exit(compute.main())
 
 

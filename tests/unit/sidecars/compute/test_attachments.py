@@ -148,3 +148,15 @@ def test_a_reboot_that_waited_through_an_evacuation_changes_nothing(current):
 def test_another_volumes_attachment_is_no_leftover():
     found = [SimpleNamespace(id=name, volume_id=name[0]) for name in ("a1", "a2", "b1")]
     assert attachments.leftovers(found, [Mock(volume_id="a", attachment_id="a1")]) == ["a2"]
+
+
+@pytest.mark.parametrize(
+    ("hosts", "kept"),
+    [
+        ({"old": "n1", "used": "n2"}, "old"),
+        ({"old": "n1", "used": "n1"}, "used"),
+        ({"old": "n3", "used": "n2"}, ""),
+    ],
+)
+def test_a_vm_on_n1_keeps_an_attachment_to_n1(hosts, kept):
+    assert attachments.attachment_to_keep(hosts, "used", "n1") == kept
