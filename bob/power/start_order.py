@@ -14,7 +14,7 @@ from pydantic import BaseModel
 
 from bob.clients.http import Refused
 from bob.clients.openstack import COMPUTE, Client, Json
-from bob.errors import DeadlinePassed, Temporary
+from bob.errors import DeadlinePassed, Temporary, UsageError
 from bob.operations.once import note, recall
 from bob.operations.step import OperationContext
 from bob.projects.api import Api
@@ -69,7 +69,7 @@ def start(context: OperationContext) -> None:
     left, apis = dict(held), list[Client]()
 
     def have_started(order: int) -> bool:
-        with suppress(Temporary, Refused):
+        with suppress(Temporary, Refused, UsageError):  # the last: no load balancer is up yet
             apis[:] = apis or [Api(context)]
             _server(apis[0], next(iter(held)))  # Nova responds
             for ident in [each for each in left if held[each].order <= order]:
