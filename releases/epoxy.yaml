@@ -11,7 +11,7 @@ recipes:
         time.sleep(0.5): time.sleep(min(0.003 + watch.elapsed() / 10, 0.5))
       # Python 3.13 leaves a socket's error in OpenSSL's queue (CPython gh-148594). Green threads share
       # that queue, so one broken connection would break all other TLS connections of the process.
-      # After a timeout, the AMQP listener would spin without yielding, and the service would hang.
+      # After a timeout, the AMQP listener could spin without yielding, and hang the service.
       usr/lib/python3/dist-packages/eventlet/green/ssl.py:
         "                        raise IOClosed\n                    else:\n                        raise\n": |2
                                   raise IOClosed
