@@ -28,7 +28,7 @@ class Vm:
 
     `unfit`: why it cannot be evacuated, or "". VMs with a higher `priority` move first. `lock`: the
     reason for the lock that stops its owner from starting it, or "". `together`: its affinity
-    group, or "".
+    group, or "". `stopping`: a user has asked to stop it, and its host has not done so yet.
     """
 
     id: str
@@ -39,6 +39,7 @@ class Vm:
     unfit: str = ""
     lock: str = ""
     together: str = ""
+    stopping: bool = False
 
 
 @dataclass(frozen=True, slots=True)

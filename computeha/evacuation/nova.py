@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
 from typing import Any
@@ -32,7 +33,7 @@ Entrance, Login, Pass, VERSION = session.ServiceClient, session.Login, session.P
 # Later versions sort the list, and silently omit the records of an unresponsive database.
 MOVES_VERSION = "2.58"
 REASON = 255  # characters
-SOFT_DELETED = "soft-delete"
+SOFT_DELETED, POWERING_OFF = "soft-delete", "powering-off"
 Record = Mapping[str, Any]
 
 # Any other status counts as in progress, including any that a later Nova adds.
@@ -86,9 +87,8 @@ class NovaApi:
             if service is None:
                 return HostFacts(None)
             shared = self._shared_disks(host)
-            vms = tuple(
-                read_vm(record, shared_disks=shared) for record in self._servers(service.host)
-            )
+            listed = (read_vm(each, shared_disks=shared) for each in self._servers(service.host))
+            vms = tuple(replace(vm, stopping=self._is_stopping(vm)) for vm in listed)
             moves = [read_move(record) for record in self._migrations(service.host)]
         except KeyError as missing:
             raise Permanent(
@@ -117,12 +117,19 @@ class NovaApi:
         Its last action is then a failed reboot, an evacuation, or a stop without a user, which
         nova-compute records when it finds a VM dead.
         """
-        answer = self._ask("GET", f"/servers/{vm}/os-instance-actions", query={"limit": 1})
-        return any(
-            each["action"] in ("reboot", "evacuate")
-            or (each["action"] == "stop" and not each["user_id"])
-            for each in answer.json()["instanceActions"][:1]
-        )
+        action, by_user = self._last_action(vm)
+        return action in ("reboot", "evacuate") or (action == "stop" and not by_user)
+
+    def _is_stopping(self, vm: Vm) -> bool:
+        """Return whether a user's stop is pending. Nova's stop of a dead VM has the same task."""
+        return vm.task == POWERING_OFF and self._last_action(vm.id) == ("stop", True)
+
+    def _last_action(self, vm: str) -> tuple[str, bool]:
+        """Return the name of a VM's latest action, if any, and whether a user requested it."""
+        path = f"/servers/{vm}/os-instance-actions"
+        answer = self._ask("GET", path, query={"limit": 1}, accept=(HTTPStatus.NOT_FOUND,))
+        found = [] if answer.status == HTTPStatus.NOT_FOUND else answer.json()["instanceActions"]
+        return (found[0]["action"], bool(found[0]["user_id"])) if found else ("", False)
 
     def do(self, call: Call) -> None:
         service, server = f"/os-services/{call.subject}", f"/servers/{call.subject}/action"

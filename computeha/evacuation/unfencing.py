@@ -94,7 +94,7 @@ def _await_starts(found: Next, there: Iterable[VmEvacuation]) -> Next:
 def _list(
     task: Task, progress: Progress, service: Service | None, evacuations: Sequence[VmEvacuation]
 ) -> Next:
-    """Record the VMs that were running when the host died or killed them.
+    """Record the VMs that were running when the host died or killed them, unless stopped since.
 
     A VM that was moving may be running on its destination, so it starts there or nowhere.
     """
@@ -107,7 +107,7 @@ def _list(
         progress = replace(moving.progress, done=False)
     own = [each.vm for each in dead if each not in away]
     late = [each.vm for each in evacuations if task.is_open and _is_due(each, progress)]
-    restart = tuple(vm.id for vm in (*own, *late) if _ran(vm, progress))
+    restart = tuple(vm.id for vm in (*own, *late) if _ran(vm, progress) and not vm.stopping)
     left = {vm.id: f"{vm.name}: {LOST}" for vm in own if vm.state in LEFT}
     beat = service.beat if service else ""
     said = f"{len(restart)} VMs restart with the host"

@@ -81,6 +81,16 @@ def test_who_has_stopped_a_vm(
     assert nova.instance("id-gone") is None
 
 
+@pytest.mark.parametrize(
+    ("task", "user", "stopping"),
+    [("powering-off", "alice", True), ("powering-off", None, False), (None, "alice", False)],
+)
+def test_only_a_users_pending_stop_counts(cloud, task, user, stopping):
+    cloud.servers = [a_server("a", N1) | {"OS-EXT-STS:task_state": task}]
+    cloud.actions = [{"action": "stop", "user_id": user}]
+    assert [vm.stopping for vm in NovaApi(cloud.login).look("n1").vms] == [stopping]
+
+
 def test_a_host_is_known_by_its_first_name_only(cloud: FakeCloud) -> None:
     nova = NovaApi(cloud.login)
     cloud.services[2]["host"] = "n2"

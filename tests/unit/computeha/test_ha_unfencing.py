@@ -67,6 +67,11 @@ def test_all_that_ran_start_with_their_host():
     assert set(found.left) == {"paused", "rescued", "resized"}
 
 
+def test_a_vm_that_a_user_is_stopping_does_not_start_with_its_host():
+    vms = vm("held", task="powering-off", stopping=True), vm("killed", task="powering-off")
+    assert take(BEGUN, HostFacts(DOWN, vms), is_open=False).progress.restart == ("killed",)
+
+
 def test_who_may_run_on_a_host_that_is_not_heard_does_not_start_with_its_own():
     facts = HostFacts(DOWN, (vm(state=VmState.ERROR, lock="bob: why"),), (move(state=FAILED),))
     alone = replace(task(is_open=False), leases={})
