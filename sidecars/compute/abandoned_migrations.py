@@ -14,12 +14,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from sidecars.compute import attachments, double_starts
+from sidecars.compute import attachments, double_starts, lookups
 from sidecars.compute.double_starts import UNFINISHED, UNRESOLVED
 
 MIGRATING, COMPLETED, FAILED, INCOMING = "migrating", "completed", "failed", "incoming"
 HA_LOCK = "bob: it "  # how compute HA's reasons for a lock begin
-POLL_SECONDS = 5.0
+POLL_SECONDS, RETRY_SECONDS = 5.0, 60.0
 GRACE_SECONDS = 120.0  # for the last steps of a source that is up
 LOG = logging.getLogger(__name__)
 
@@ -88,13 +88,19 @@ class Watch:
         self._busy_at = time.monotonic()
 
     def run(self) -> None:
-        """Poll until nothing is left to do. Every step can be repeated after an error."""
+        """Poll until nothing is left to do. Errors back off; every step can be repeated.
+
+        There is no deadline: giving up would leave a running VM unrecorded.
+        """
+        pause = POLL_SECONDS
         while True:
-            time.sleep(POLL_SECONDS)
+            time.sleep(pause)
             try:
                 if self._poll():
                     return
+                pause = POLL_SECONDS
             except Exception as error:
+                pause = min(2 * pause, RETRY_SECONDS)
                 LOG.warning("Cannot check the live migration of %s: %s", self._vm, error)
 
     def _poll(self) -> bool:
@@ -218,13 +224,12 @@ def install() -> None:
             return None
 
     def guest_state(manager: Any, vm: str) -> str:
-        for guest in manager.driver._host.list_guests(only_running=True):
-            if guest.uuid == vm:
-                state, reason = guest._domain.state()
-                if (state, reason) == (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER):
-                    return "paused"
-                return "active" if state == libvirt.VIR_DOMAIN_RUNNING else INCOMING
-        return ""
+        if (guest := lookups.guest(manager, vm)) is None:
+            return ""
+        state, reason = guest._domain.state()
+        if (state, reason) == (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER):
+            return "paused"
+        return "active" if state == libvirt.VIR_DOMAIN_RUNNING else INCOMING
 
     def pending(host: str) -> list[Any]:
         wanted = {"host": host, "migration_type": double_starts.LIVE}

@@ -14,6 +14,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from sidecars.compute import lookups
+
 RESERVED, ATTACHING = "reserved", "attaching"
 LOG = logging.getLogger(__name__)
 
@@ -69,9 +71,7 @@ class Repair:
 
     def delete(self, ids: Iterable[str]) -> None:
         """Delete leftover attachments."""
-        for each in ids:
-            LOG.warning("Deleting the leftover attachment %s of %s", each, self.instance.uuid)
-            self.manager.volume_api.attachment_delete(self.context, each)
+        _delete(self.manager, self.context, self.instance, ids)
 
     def reattach(self, found: Sequence[Any]) -> None:
         """Attach the volumes to this host.
@@ -109,6 +109,12 @@ class Repair:
         mapping = self.nova.driver_volume(volume)
         mapping.refresh_connection_info(context, self.instance, cinder, driver)
         cinder.attachment_complete(context, volume.attachment_id)
+
+
+def _delete(manager: Any, context: Any, instance: Any, ids: Iterable[str]) -> None:
+    for each in ids:
+        LOG.warning("Deleting the leftover attachment %s of %s", each, instance.uuid)
+        manager.volume_api.attachment_delete(context, each)
 
 
 def _volumes(mappings: Iterable[Any]) -> list[Any]:
@@ -181,14 +187,12 @@ def keep_those_of_its_host(manager: Any, context: Any, instance: Any) -> None:
             volume.save()
             mapping = convert_volume(volume)
             mapping.refresh_connection_info(context, instance, cinder, manager.driver)
-        for each in hosts.keys() - {kept}:
-            LOG.warning("Deleting the leftover attachment %s of %s", each, instance.uuid)
-            cinder.attachment_delete(context, each)
+        _delete(manager, context, instance, hosts.keys() - {kept})
 
 
 def install() -> None:
     """Patch Nova. Call this before nova-compute starts."""
-    from nova import exception, objects
+    from nova import exception
     from nova.compute.manager import ComputeManager
     from nova.virt.block_device import convert_volume
     from nova.volume.cinder import cinderclient
@@ -199,11 +203,8 @@ def install() -> None:
         found = client.attachments.list(search_opts={"all_tenants": 1, "instance_id": vm})
         return [each for each in found if each.instance == vm]
 
-    def migrations(context: Any, vm: str) -> Any:
-        return objects.MigrationList.get_by_filters(context, {"instance_uuid": vm})
-
     refusals = exception.InvalidInput, exception.VolumeNotFound
-    nova = Nova(attachments, migrations, convert_volume, refusals)
+    nova = Nova(attachments, lookups.migrations, convert_volume, refusals)
     clean_in_evacuation(ComputeManager, nova)
     if hasattr(ComputeManager, "_delete_dangling_bdms"):  # Zed's reboot drops no volume
         reattach_in_reboot(ComputeManager, nova)

@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from itertools import takewhile
 from typing import Any
 
+from sidecars.compute import lookups
+
 LIVE = "live-migration"
 ROLLED_BACK = ("failed", "cancelled")
 UNFINISHED = ("accepted", "queued", "preparing", "running")
@@ -49,13 +51,15 @@ class Peers:
         A silent target may be dead for good, so it prevents a `requested` start only after an
         unresolved live migration, and only until it is fenced.
         """
-        for move in departures(self.migrations(context, vm), manager.host):
-            host = move.dest_compute
+        moves = departures(self.migrations(context, vm), manager.host)
+        live = [each for each in moves if each.migration_type == LIVE]
+        unresolved = {each.dest_compute for each in live if each.status in UNRESOLVED}
+        for host in dict.fromkeys(each.dest_compute for each in moves):
             if runs := self.runs(manager, context, host, vm):
                 return f"it is running on {host}"
-            unresolved = move.migration_type == LIVE and move.status in UNRESOLVED
-            matters = not requested or (unresolved and not self.is_fenced(context, host))
-            if runs is None and matters:
+            if runs is None and (
+                not requested or (host in unresolved and not self.is_fenced(context, host))
+            ):
                 return f"it may be running on {host}, whose nova-compute does not answer"
         return ""
 
@@ -98,9 +102,6 @@ def nova_peers() -> Peers:
     """Return `Peers` that use Nova's records."""
     from nova import exception, objects, servicegroup
 
-    def migrations(context: Any, vm: str) -> Any:
-        return objects.MigrationList.get_by_filters(context, {"instance_uuid": vm})
-
     def service(context: Any, host: str) -> Any:
         try:
             return objects.Service.get_by_compute_host(context, host)
@@ -115,7 +116,7 @@ def nova_peers() -> Peers:
         found = service(context, host)
         return found is None or found.forced_down
 
-    return Peers(migrations, is_up, is_fenced)
+    return Peers(lookups.migrations, is_up, is_fenced)
 
 
 def install() -> None:
@@ -124,7 +125,7 @@ def install() -> None:
     from nova.exception import Invalid
 
     def runs_vm(self: Any, context: Any, vm: str) -> bool:
-        return any(each.uuid == vm for each in self.driver._host.list_guests(only_running=True))
+        return lookups.guest(self, vm) is not None
 
     ComputeManager.bob_runs_vm = runs_vm
     guard_starts(ComputeManager, nova_peers(), Invalid)

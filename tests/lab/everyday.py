@@ -33,6 +33,14 @@ def tiny(cloud: Cloud, key: str, *words: str) -> list[dict]:
     return cloud.asked("launch", "--key", key, *TINY, *words)["machines"]
 
 
+def request_migration(nova, vm, target):
+    """Ask Nova for a live migration, and return the request's id."""
+    action = {"os-migrateLive": {"host": target, "block_migration": "auto"}}
+    url = f"/servers/{vm}/action"
+    response = nova.post(url, json=action, microversion="2.68", raise_exc=True)
+    return response.headers["x-openstack-request-id"]
+
+
 @contextmanager
 def frozen(cloud, host, then="CONT"):
     """Freeze a host's nova-compute. It still counts as up."""

@@ -11,7 +11,7 @@ from openstack.exceptions import SDKException
 
 from tests.lab import day_two
 from tests.lab.clouds import Cloud
-from tests.lab.everyday import MARKS, forget_failures, frozen, shown, tiny
+from tests.lab.everyday import MARKS, forget_failures, frozen, request_migration, shown, tiny
 from tests.lab.harness import LONG, await_true
 
 pytestmark = MARKS
@@ -47,9 +47,7 @@ class Migration:
 
     def start(self):
         self.cloud.lab.on(TARGET, THROTTLE)
-        action = {"os-migrateLive": {"host": TARGET, "block_migration": "auto"}}
-        url = f"/servers/{self.vm}/action"
-        self.cloud.openstack().compute.post(url, json=action, microversion="2.68", raise_exc=True)
+        request_migration(self.cloud.openstack().compute, self.vm, TARGET)
         job = partial(self.cloud.lab.on, SOURCE, f"virsh domjobinfo {self.vm}")
         eventually(lambda: "Memory processed" in job(), what="the copy")
 

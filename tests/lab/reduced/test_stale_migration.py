@@ -3,18 +3,11 @@
 from functools import partial
 
 from tests.lab import day_two
-from tests.lab.everyday import MARKS, frozen, shown, tiny
+from tests.lab.everyday import MARKS, frozen, request_migration, shown, tiny
 from tests.lab.harness import LONG, await_true
 
 pytestmark = MARKS
 eventually = partial(await_true, deadline=LONG, interval=0.5)
-
-
-def request(nova, vm, target):
-    action = {"os-migrateLive": {"host": target, "block_migration": "auto"}}
-    url = f"/servers/{vm['id']}/action"
-    response = nova.post(url, json=action, microversion="2.68", raise_exc=True)
-    return response.headers["x-openstack-request-id"]
 
 
 def has_unread(cloud, host):
@@ -46,7 +39,7 @@ def assert_refused(cloud, vm, host, logged):
 def test_a_migration_that_waited_for_nova_computes_start_is_refused(cloud, key):
     (vm,), host = tiny(cloud, key, "late"), shown(cloud, "late")["host"]
     with frozen(cloud, host, then="KILL"):
-        request(cloud.openstack().compute, vm, None)
+        request_migration(cloud.openstack().compute, vm["id"], None)
     assert_refused(cloud, vm, host, "pre-check error: the source's nova-compute has restarted")
 
 
@@ -61,7 +54,7 @@ def test_a_migration_whose_source_restarted_after_the_check_is_cancelled(cloud, 
         return next((e for e in events if e["event"].endswith(f"live_migrate_{side}")), {})
 
     with frozen(cloud, host):
-        action = request(nova, vm, target)
+        action = request_migration(nova, vm["id"], target)
         eventually(lambda: check("destination"), what="the target's check")
         eventually(lambda: has_unread(cloud, host), what="the target's question")
         with frozen(cloud, target):
