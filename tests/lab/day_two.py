@@ -9,7 +9,7 @@ import yaml
 
 import bob.sandbox
 from bob.clients.consul.kv import leader_of
-from bob.keys import LEADER_KEY
+from bob.keys import LEADER_KEY, OPERATIONS
 from bob.operations.record import ConsulStore
 from tests import sftp
 from tests.bastion import make_key
@@ -103,8 +103,13 @@ def await_said(lab, text):
 
 
 def await_idle(lab):
-    store = ConsulStore(consul(lab))
-    await_true(lambda: not store.unfinished(), what="no operation", deadline=3 * LONG, interval=1)
+    client = consul(lab)
+
+    def idle():
+        client.kv.get(OPERATIONS, consistent=True)  # after a boot, the leader first replays its log
+        return not ConsulStore(client).unfinished()
+
+    await_true(idle, what="no operation", deadline=3 * LONG, interval=1)
 
 
 def await_off(lab, *only):
