@@ -42,13 +42,13 @@ def request_migration(nova, vm, target):
 
 
 @contextmanager
-def frozen(cloud, host, then="CONT"):
-    """Freeze a host's nova-compute. It still counts as up."""
-    cloud.lab.on(host, "systemctl kill --signal=STOP nova-compute")
+def frozen(cloud, host, then="CONT", unit="nova-compute"):
+    """Freeze a host's nova-compute, which still counts as up, or another unit."""
+    cloud.lab.on(host, f"systemctl kill --signal=STOP {unit}")
     try:
         yield
     finally:
-        cloud.lab.on(host, f"systemctl kill --signal={then} nova-compute")
+        cloud.lab.on(host, f"systemctl kill --signal={then} {unit}")
 
 
 @contextmanager

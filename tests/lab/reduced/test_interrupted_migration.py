@@ -136,6 +136,8 @@ def test_the_source_fails_after_the_switchover(cloud, migration):
     cloud.lab.on(SOURCE, "systemctl kill --signal=STOP nova-compute")
     migration.switch_over()
     with ExitStack() as target:
+        # If the APIs must fail over first, it would restart the frozen nova-compute too early.
+        target.enter_context(frozen(cloud, TARGET, unit="healthcheck"))
         target.enter_context(frozen(cloud, TARGET))
         with cloud.without(SOURCE):
             migration.await_server("compute HA's lock", lambda vm: vm.is_locked)
