@@ -29,7 +29,8 @@ from bob.paths import write_private
 from bob.services.batch import LOOK_SECONDS
 from bob.state.backups import Backup
 from bob.waiting import Deadline
-from galera_bootstrap.backup import archive, program
+from galera_bootstrap.backup import archive, connections
+from galera_bootstrap.backup.errors import Failed
 
 Say = Callable[[str], None]
 
@@ -95,7 +96,7 @@ def _at_work(nomad: Nomad, image: str, part: Part, at: str, say: Say) -> Iterato
         with tempfile.TemporaryDirectory() as folder:
             for name, text in work.certificate().items():
                 write_private(Path(folder, f"{name}.pem"), text.encode())
-            trust = program.trust(Path(folder), server=False)
+            trust = connections.trust(Path(folder), server=False)
         say(f"waiting for {part.node}")
         with _connect(work, at, trust, part.node) as connection:
             yield connection
@@ -111,8 +112,8 @@ def _connect(work: Work, at: str, trust: SSLContext, node: str) -> SSLSocket:
     limit = Deadline(BEGIN_SECONDS)
     while True:
         try:
-            return program.connect(at, trust, LOOK_SECONDS, routes.connect)
-        except program.Failed as error:
+            return connections.connect(at, trust, LOOK_SECONDS, routes.connect)
+        except Failed as error:
             work.check()
             if limit.passed():
                 raise Temporary(

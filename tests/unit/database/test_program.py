@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from bob.database.work import certificate
-from galera_bootstrap.backup import archive, program
+from galera_bootstrap.backup import archive, mariadb, program
 
 LABEL = {"service": "mariadb", "backup": "1"}
 
@@ -25,10 +25,10 @@ def tls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     folder.mkdir()
     for name, text in certificate().items():
         (folder / f"{name}.pem").write_text(text)
-    for name in ("BACKUPS", "RESTORED", "HOST"):
+    for module, name in (program, "BACKUPS"), (mariadb, "RESTORED"), (program, "HOST"):
         (tmp_path / name).mkdir()
-        monkeypatch.setattr(program, name, tmp_path / name)
-    monkeypatch.setattr(program, "RESERVE", 0)
+        monkeypatch.setattr(module, name, tmp_path / name)
+    monkeypatch.setattr(mariadb, "RESERVE", 0)
     return folder
 
 
@@ -80,7 +80,7 @@ def test_a_copy_counts_once_a_server_has_run_with_it(
         what = {"at": at, "backup": "1", "others": ["2"]}
         return program.keep(what, tls)
 
-    monkeypatch.setattr(program, "_unfold", unfold)
+    monkeypatch.setattr(mariadb, "restore", unfold)
     source = tmp_path / "source"
     shutil.copytree(program.BACKUPS, source)
     for name in ("0", "2"):
