@@ -2,7 +2,8 @@
 
 Only the source's nova-compute records the outcome. If it fails after the switchover, the VM runs on
 the target while Nova has it on the source. If it fails earlier, the VM's allocation stays on the
-target, and the VM can never be live-migrated again.
+target, and the VM can never be live-migrated again. If the target's nova-compute fails after the
+switchover, the source puts the running VM in ERROR and leaves its own port bindings.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from sidecars.compute import attachments, double_starts, lookups
 from sidecars.compute.double_starts import UNFINISHED, UNRESOLVED
 
 MIGRATING, COMPLETED, FAILED, INCOMING = "migrating", "completed", "failed", "incoming"
+ERROR = "error"
 HA_LOCK = "bob: it "  # how compute HA's reasons for a lock begin
 POLL_SECONDS, RETRY_SECONDS = 5.0, 60.0
 GRACE_SECONDS = 120.0  # for the last steps of a source that is up
@@ -40,6 +42,7 @@ class Facts:
     - `on_source`: Nova has the VM on the source, and no later move exists.
     - `guest`: its `vm_state` on this host, `INCOMING` before the switchover, "" without a process.
     - `idle_seconds`: how long the VM has had no task.
+    - `status_is_new`: it has changed since the last poll. The source saves the VM's state after it.
     """
 
     status: str
@@ -48,6 +51,7 @@ class Facts:
     guest: str
     source_up: bool
     idle_seconds: float = 0.0
+    status_is_new: bool = False
 
 
 def decide(facts: Facts) -> Step:
@@ -58,7 +62,7 @@ def decide(facts: Facts) -> Step:
         abandoned = facts.task is None or (facts.task == MIGRATING and not facts.source_up)
         return Step.TAKE_OVER if abandoned and facts.guest != INCOMING else Step.WAIT
     at_work = facts.status in UNFINISHED and facts.source_up and facts.idle_seconds < GRACE_SECONDS
-    return Step.WAIT if facts.task or at_work else Step.SETTLE
+    return Step.WAIT if facts.task or at_work or facts.status_is_new else Step.SETTLE
 
 
 @dataclass(frozen=True)
@@ -85,7 +89,7 @@ class Watch:
     def __init__(self, nova: Nova, manager: Any, migration: Any) -> None:
         self._nova, self._manager, self._context = nova, manager, nova.context()
         self._uuid, self._vm = migration.uuid, migration.instance_uuid
-        self._busy_at = time.monotonic()
+        self._busy_at, self._status = time.monotonic(), ""
 
     def run(self) -> None:
         """Poll until nothing is left to do. Errors back off; every step can be repeated.
@@ -122,8 +126,9 @@ class Watch:
             guest=nova.guest(manager, self._vm),
             source_up=nova.peers.is_up(context, source),
             idle_seconds=time.monotonic() - self._busy_at,
+            status_is_new=migration.status != self._status,
         )
-        step = decide(facts)
+        step, self._status = decide(facts), migration.status
         if step is Step.TAKE_OVER and not nova.peers.runs(manager, context, source, self._vm):
             self._take_over(instance, migration, facts.guest)
         elif step is Step.SETTLE:
@@ -151,10 +156,26 @@ class Watch:
         if moved:
             self._unlock(instance)
         if migration.status in UNRESOLVED:
+            if moved:
+                self._complete(instance, migration)
             if is_last:  # an evacuation deletes leftover attachments itself
                 self._nova.mend_volumes(self._manager, self._context, instance)
             migration.status = COMPLETED if moved else FAILED
             migration.save()
+
+    def _complete(self, instance: Any, migration: Any) -> None:
+        """Repeat the target's last steps for a VM that Nova already has here, and clear ERROR."""
+        network, context = self._manager.network_api, self._context
+        network.migrate_instance_start(context, instance, migration)
+        network.migrate_instance_finish(context, instance, migration, provider_mappings=None)
+        network.setup_networks_on_host(context, instance, migration.source_compute, teardown=True)
+        network.get_instance_nw_info(context, instance)  # refreshes Nova's cache
+        state = self._nova.guest(self._manager, self._vm)
+        if instance.vm_state == ERROR and state not in ("", INCOMING):
+            LOG.warning("Clearing the error of %s, which runs after its live migration", self._vm)
+            instance.vm_state = state
+            instance.power_state = self._manager._get_power_state(instance)
+            instance.save(expected_task_state=[None])
 
     def _reallocate(self, instance: Any) -> None:
         """Limit a VM's allocation to its host: an evacuation adds to the claim on this one."""

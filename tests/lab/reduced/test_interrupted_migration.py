@@ -1,4 +1,4 @@
-"""A live migration that its source abandons leaves one copy of the VM, where Nova records it."""
+"""A live migration that either host abandons leaves one copy of the VM, where Nova records it."""
 
 import time
 from contextlib import ExitStack, contextmanager, suppress
@@ -172,6 +172,14 @@ def test_both_nova_computes_restart_after_the_switchover(cloud, migration):
             lambda: f"cannot start on {SOURCE}" in migration.log(), what="the refused reboot"
         )
         assert migration.copies() == [TARGET]
+    migration.assert_settled(TARGET, "completed")
+
+
+def test_the_target_misses_the_end_of_the_migration(cloud, migration):
+    migration.start()
+    with frozen(cloud, TARGET, unit="healthcheck"), frozen(cloud, TARGET, then="KILL"):
+        migration.switch_over()
+        migration.await_server("the source's timeout", lambda vm: vm.status == "ERROR")
     migration.assert_settled(TARGET, "completed")
 
 

@@ -27,6 +27,8 @@ RECORDED = replace(ARRIVED, task=None, on_source=False)
         (RECORDED, {}, Step.WAIT),
         (RECORDED, {"idle_seconds": GRACE_SECONDS}, Step.SETTLE),
         (RECORDED, {"source_up": False}, Step.SETTLE),
+        (RECORDED, {"status": "error", "status_is_new": True}, Step.WAIT),
+        (RECORDED, {"status": "error"}, Step.SETTLE),
         (RECORDED, {"status": "completed"}, Step.STOP),
     ],
 )
