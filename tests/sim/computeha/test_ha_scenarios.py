@@ -39,7 +39,7 @@ def test_the_simulation_finds(name: str, monkeypatch: pytest.MonkeyPatch) -> Non
 def test_the_documentation_names_what_shows_each_failure() -> None:
     text = (ROOT / "docs" / "failures.md").read_text()
     rows = {int(number): name for number, name in ROW.findall(text)}
-    assert list(rows) == list(range(1, len(rows) + 1))
+    assert list(rows) == list(range(1, 110))
     assert len(rows) == len(re.findall(r"^\| \d", text, re.MULTILINE))
     tests = "".join(file.read_text() for file in (ROOT / "tests").rglob("test_*.py"))
     for number, name in rows.items():
