@@ -22,7 +22,10 @@ OWN = {"mgmt": "10.101.0.11", "storage": "10.102.0.11"}
 
 
 class Watched:
-    """`Links` in the network of this thread; `cuts` are what it told of."""
+    """`Links` in the network of this thread; `cuts` are what it told of.
+
+    Entering waits until it has found the NICs: one that is deleted earlier is never known.
+    """
 
     def __init__(self, uplink: Path = Path("/nonexistent")) -> None:
         self.cuts: list[frozenset[str]] = []
@@ -33,7 +36,15 @@ class Watched:
         )
 
     def __enter__(self) -> Watched:
+        looked, look = threading.Event(), self.links.look
+
+        def looking() -> None:
+            look()
+            looked.set()
+
+        self.links.look = looking
         self._thread.start()
+        assert looked.wait(SOON)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -127,7 +138,6 @@ def test_nics_of_vms_are_no_news(monkeypatch: pytest.MonkeyPatch) -> None:
     def scene() -> None:
         plugged()
         with Watched() as watched:
-            wait_for(lambda: looks, what="a first look", deadline=SOON)
             watched.until()
             before = len(looks)
             for number in range(5):
