@@ -152,7 +152,7 @@ class Site(Generic[N]):
             node = self.nodes[name]
             root = node.root
             inside = (
-                f"mount -t proc proc {root}/proc && "
+                f"unset TMPDIR; mount -t proc proc {root}/proc && "
                 f"exec chroot --userspec={self.user}:{self.user} {root} {program or self.program}"
             )
             with (self.folder / f"{name}.log").open("ab") as log:

@@ -39,8 +39,8 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 def begin(site: Site, name: str, does: str, /, **what: object) -> subprocess.Popen[str]:
     node = site.nodes[name]
     inside = (
-        f'mount -t proc proc {node.root}/proc && exec chroot {node.root} env PYTHONPATH=/local '
-        'PYTHONDONTWRITEBYTECODE=1 NOMAD_SECRETS_DIR=/secrets '
+        f'unset TMPDIR; mount -t proc proc {node.root}/proc && exec chroot {node.root} env '
+        'PYTHONPATH=/local PYTHONDONTWRITEBYTECODE=1 NOMAD_SECRETS_DIR=/secrets '
         'python3 /local/backup.py "$@"'
     )  # fmt: skip
     return subprocess.Popen(
