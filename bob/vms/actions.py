@@ -19,6 +19,9 @@ from bob.vms.session import Session
 from bob.waiting import wait_for
 
 SECONDS = 3600.0
+OUTCOME_SECONDS = 300.0  # for healthcheck to restart a target's hung nova-compute
+LIVE, COMPLETED, FAILED = "live-migration", "completed", "failed"
+RESOLVED = (COMPLETED, FAILED, "cancelled")  # "error" is not: the target has yet to decide
 ACTIVE, STOPPED, RESIZED, ERROR = "ACTIVE", "SHUTOFF", "VERIFY_RESIZE", "ERROR"
 STARTS: Mapping[str, Mapping[str, Any]] = {
     STOPPED: {"os-start": None},
@@ -183,14 +186,55 @@ def move(session: Session, server: Any, host: str, *, cold: bool) -> Any:
     if cold or server.status == STOPPED:
         body = {"migrate": {"host": host or None}}
         return _confirmed(session, act(session, server, "migrating", body, RESIZED))
+    return live_migrate(session, server, host)
+
+
+def live_migrate(session: Session, server: Any, host: str) -> Any:
+    """Live-migrate a VM and return it.
+
+    Nova also reports an error if a nova-compute fails after the switchover. The target then
+    completes the migration, so only its record shows the outcome.
+    """
     live = {"os-migrateLive": {"host": host or None, "block_migration": "auto"}}
-    server = act(session, server, "live-migrating", live, server.status)
-    if server.compute_host == source:
-        raise Permanent(
+    try:
+        moved = act(session, server, "live-migrating", live, server.status)
+        if moved.compute_host != server.compute_host:
+            return moved
+        error = Permanent(
             f"the live migration of {server.name} was rolled back",
-            cure=f"See why: bob on {source} -- journalctl -u nova-compute. Or add --cold.",
+            cure=f"See why: bob on {server.compute_host} -- journalctl -u nova-compute. "
+            "Or add --cold.",
         )
-    return server
+    except Permanent as failed:
+        error = failed
+    if _outcome(session, server) != COMPLETED:
+        raise error
+    moved = settled(session, server, "waiting for")
+    if moved.compute_host == server.compute_host or moved.status != server.status:
+        raise error
+    session.warn(f"the live migration of {server.name} was interrupted, and its target finished it")
+    return moved
+
+
+def _outcome(session: Session, server: Any) -> str:
+    """Wait until the VM's last live migration is resolved, and return its status."""
+
+    def resolved() -> str:
+        found = session.cloud.compute.migrations(server_id=server.id, migration_type=LIVE)
+        last = max(found, key=lambda each: each.id, default=None)
+        if last is None or not last.dest_compute:
+            return FAILED  # no host has accepted it
+        return last.status if last.status in RESOLVED else ""
+
+    outcome: str = wait_for(
+        lambda: launch.unless_down(resolved),
+        what=f"the outcome of the interrupted live migration of {server.name}",
+        deadline=OUTCOME_SECONDS,
+        interval=0.4,
+        longest=3,
+        cure="The target's nova-compute records it when it is up. See: bob doctor",
+    )
+    return outcome
 
 
 def set_password(session: Session, server: Any, password: str) -> None:

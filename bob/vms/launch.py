@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -286,8 +286,13 @@ def _await_place(cloud: Cloud, server: Any) -> None:
 
 def look(cloud: Cloud, server: Any) -> Any:
     """Fetch the server, or return None while Nova's API is down; Nova keeps working on it."""
+    return unless_down(lambda: cloud.compute.get_server(server.id))
+
+
+def unless_down(read: Callable[[], Any]) -> Any:
+    """Return the result of `read`, or None while the API is down."""
     try:
-        return cloud.compute.get_server(server.id)
+        return read()
     except Exception as error:  # from keystoneauth or openstacksdk
         if isinstance(room.explain(error), Temporary):
             return None

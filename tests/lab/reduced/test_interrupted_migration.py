@@ -1,6 +1,7 @@
 """A live migration that either host abandons leaves one copy of the VM, where Nova records it."""
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -48,6 +49,22 @@ class Migration:
     def start(self):
         self.cloud.lab.on(TARGET, THROTTLE)
         request_migration(self.cloud.openstack().compute, self.vm, TARGET)
+        self.await_copy()
+
+    @contextmanager
+    def by_command(self, code):
+        """Start it with `bob vm move`, and expect this exit code."""
+        self.cloud.lab.on(TARGET, THROTTLE)
+        with ThreadPoolExecutor() as pool:
+            command = pool.submit(self.cloud.bob, "vm", "move", self.vm, TARGET, code=code)
+            try:
+                self.await_copy()
+                yield
+            finally:
+                self.unthrottle()
+            command.result()
+
+    def await_copy(self):
         job = partial(self.cloud.lab.on, SOURCE, f"virsh domjobinfo {self.vm}")
         eventually(lambda: "Memory processed" in job(), what="the copy")
 
@@ -176,17 +193,20 @@ def test_both_nova_computes_restart_after_the_switchover(cloud, migration):
 
 
 def test_the_target_misses_the_end_of_the_migration(cloud, migration):
-    migration.start()
-    with frozen(cloud, TARGET, unit="healthcheck"), frozen(cloud, TARGET, then="KILL"):
+    with (
+        migration.by_command(code=0),
+        frozen(cloud, TARGET, unit="healthcheck"),
+        frozen(cloud, TARGET, then="KILL"),
+    ):
         migration.switch_over()
         migration.await_server("the source's timeout", lambda vm: vm.status == "ERROR")
     migration.assert_settled(TARGET, "completed")
 
 
 def test_nova_compute_restarts_before_the_switchover(cloud, migration):
-    migration.start()
-    cloud.lab.on(SOURCE, "systemctl kill --signal=KILL nova-compute")
-    eventually(lambda: migration.copies() == [SOURCE], what="the abort")
+    with migration.by_command(code=1):
+        cloud.lab.on(SOURCE, "systemctl kill --signal=KILL nova-compute")
+        eventually(lambda: migration.copies() == [SOURCE], what="the abort")
     migration.assert_settled(SOURCE, "failed")
 
 
