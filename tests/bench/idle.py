@@ -56,14 +56,21 @@ def sample(sandbox: Sandbox) -> tuple[float, dict[tuple[str, str], tuple[str, fl
     return total / 1e6, processes(sandbox)
 
 
-def processes(sandbox: Sandbox) -> dict[tuple[str, str], tuple[str, float]]:
-    """Return each process's program and CPU seconds. Hosts may lose power meanwhile."""
-    found = {}
+def pids(sandbox: Sandbox) -> list[str]:
+    """List the processes of all hosts, which may lose power meanwhile."""
+    found = []
     for node in sandbox.nodes:
         for group, _, _ in os.walk(sandbox.hierarchies.unified_dir(node.cgroup)):
             with suppress(OSError):
-                for pid in Path(group, "cgroup.procs").read_text().split():
-                    found |= _process(pid)
+                found += Path(group, "cgroup.procs").read_text().split()
+    return found
+
+
+def processes(sandbox: Sandbox) -> dict[tuple[str, str], tuple[str, float]]:
+    """Return each process's program and CPU seconds."""
+    found = {}
+    for pid in pids(sandbox):
+        found |= _process(pid)
     return found
 
 

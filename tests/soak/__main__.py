@@ -19,7 +19,7 @@ from tests.lab import day_two, ssh_guest, tiny_guest
 from tests.lab.clouds import given_or_reduced, new_key
 from tests.lab.everyday import TINY, forget_failures, removing_new_vms, run
 from tests.lab.harness import LONG
-from tests.soak import faults, watching
+from tests.soak import ceph_caches, faults, watching
 from tests.soak.writers import Writer
 
 REPORT = ledger.ROOT / "dist/soak/report.txt"
@@ -182,6 +182,7 @@ def main(minutes, seed):
         cloud = stack.enter_context(given_or_reduced("soak", "--three-servers"))
         stack.enter_context(removing_new_vms(cloud))
         stack.enter_context(day_two.backup_target(cloud, home))
+        stack.enter_context(ceph_caches.filled(cloud.lab))
         failures = soak(cloud, home, 60 * minutes, seed)
         tell("\n".join(f"FAILED: {each}" for each in failures) or "passed")
     return bool(failures)

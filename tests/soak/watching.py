@@ -53,7 +53,7 @@ class Watcher:
         """
         before, suspects = {}, set()
         while not over.wait(VM_SECONDS):
-            now = dict(_vcpu_times())
+            now = dict(_vcpu_times(idle.pids(self._sandbox)))
             active = {copy for copy, used in now.items() if used[0] > before.get(copy, used)[0]}
             for vm, pid in active:
                 self.busy[vm] += (sum(now[vm, pid]) - sum(before[vm, pid])) / 1e9
@@ -83,9 +83,9 @@ def _is_paused(pid):
     return False
 
 
-def _vcpu_times():
+def _vcpu_times(pids):
     """Yield each QEMU's VM and PID, and the nanoseconds that its vCPUs have run and waited."""
-    for process in Path("/proc").glob("[0-9]*"):
+    for process in (Path("/proc", pid) for pid in pids):
         with suppress(OSError, ValueError):
             if (process / "comm").read_text().startswith("qemu-system"):
                 argv = (process / "cmdline").read_text().split("\0")

@@ -13,7 +13,7 @@ QEMU = "qemu-system-x86_64 -accel tcg -m 16 -nodefaults -display none -name vm,d
 
 def test_only_two_running_copies_count(tmp_path, monkeypatch):
     monkeypatch.setattr(watching, "LIBVIRT_STATES", tmp_path.relative_to("/"))
-    doubled, waiting, starting = (str(uuid4()) for _ in range(3))
+    doubled, waiting, starting, foreign = (str(uuid4()) for _ in range(4))
     copies = [
         ([doubled], "running"),
         ([doubled], None),  # libvirt has lost track of it
@@ -21,12 +21,16 @@ def test_only_two_running_copies_count(tmp_path, monkeypatch):
         ([waiting, "-S"], None),
         ([starting], "running"),
         ([starting], "paused"),  # with busy vCPU threads, as during its setup
+        ([foreign], None),  # outside the sandbox
     ]
-    watcher, over = watching.Watcher(None), threading.Event()
+    watcher, over, inside = watching.Watcher(None), threading.Event(), []
+    monkeypatch.setattr(watching.idle, "pids", lambda sandbox: inside)
     with ExitStack() as stack:
         for words, state in copies:
             qemu = stack.enter_context(subprocess.Popen([*QEMU.split(), "-uuid", *words]))
             stack.callback(qemu.kill)
+            if foreign not in words:
+                inside.append(str(qemu.pid))
             if state:
                 status = f"<domstatus state='{state}' reason='unknown' pid='{qemu.pid}'>"
                 (tmp_path / f"{qemu.pid}.xml").write_text(status)
@@ -35,3 +39,4 @@ def test_only_two_running_copies_count(tmp_path, monkeypatch):
         wait_for(lambda: len(watcher.twice.get(doubled, ())) >= 3, what="the copies", deadline=60)
     assert {waiting, starting} <= watcher.seen - watcher.twice.keys()
     assert watcher.busy[doubled] > 0
+    assert foreign not in watcher.seen
