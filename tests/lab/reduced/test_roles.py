@@ -28,8 +28,8 @@ CALLS = (
     ("PUT nova/os-quota-sets/{project}", {"quota_set": {"cores": 8}}, ADMIN),
     ("GET cinder/volumes/{volume}", None, EVERYONE),
     ("PUT cinder/volumes/{volume}", {"volume": {"name": "x"}}, MEMBERS),
-    ("GET neutron/ports/{port}", None, EVERYONE),
-    ("PUT neutron/ports/{port}", {"port": {"description": "x"}}, MEMBERS),
+    ("GET neutron/ports/{nic}", None, EVERYONE),
+    ("PUT neutron/ports/{nic}", {"port": {"description": "x"}}, MEMBERS),
     ("GET glance/images/{image}", None, EVERYONE),
     ("GET glance/images/{image}/file", None, MEMBERS),
     ("PUT glance/images/{image}/tags/x", None, MEMBERS),
@@ -99,7 +99,7 @@ def things(company, tmp_path_factory):
                 "upload": script.json("PUT", "/uploads?name=a.iso", data=b"x")["id"],
                 "image": image.id,
                 "volume": company.call(token, "POST cinder/volumes", VOLUME).json()["volume"]["id"],
-                "port": next(company.openstack.network.ports(device_id=vm)).id,
+                "nic": next(company.openstack.network.ports(device_id=vm)).id,
             }
         yield found
 
