@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import signal
 import socket
 import subprocess
 import urllib.request
@@ -19,10 +20,11 @@ JOB = Path(__file__).parents[4] / "jobs" / "haproxy"
 SOON = 30.0
 CONFIG = """\
 global
-  hard-stop-after 1s
+  hard-stop-after {grace}s
+  stats socket "unix@${{ADMIN_SOCKET}}" level admin expose-fd listeners
 defaults
   mode http
-  timeout client 5s
+  timeout client 60s
   timeout connect 5s
   timeout server 5s
 frontend http
@@ -44,6 +46,7 @@ class Entry:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         (self.port,) = free_ports(1)
+        self.grace = 1
         (folder / "public.pem").write_text("")
         program = folder / "bin" / "haproxy"
         program.parent.mkdir()
@@ -53,13 +56,13 @@ class Entry:
             "PATH": f"{program.parent}:{os.environ['PATH']}",
             "NOMAD_TASK_DIR": str(folder),
             "NOMAD_SECRETS_DIR": str(folder),
-            "ADMIN_SOCKET": str(folder / "sockets" / "admin.sock"),
+            "ADMIN_SOCKET": f"sockets/{self.port}.sock",  # relative, because its length is limited
             "RELOAD": (JOB / "reload.sh").read_text(),
         }
         self._process: subprocess.Popen[bytes] | None = None
 
     def write(self, word: str, server: str = "127.0.0.1:1", *, name: str = "haproxy.cfg") -> None:
-        text = CONFIG.format(port=self.port, word=word, server=server)
+        text = CONFIG.format(port=self.port, word=word, server=server, grace=self.grace)
         part = self.folder / "part"
         part.write_text(text)
         part.rename(self.folder / name)
@@ -92,6 +95,15 @@ class Entry:
         assert self._process is not None
         ident = self._process.pid
         return Path(f"/proc/{ident}/task/{ident}/children").read_text().split()
+
+    def stop(self) -> None:
+        """Begin a graceful stop, as Nomad does."""
+        assert self._process is not None
+        self._process.send_signal(signal.SIGUSR1)
+
+    def wait(self) -> int:
+        assert self._process is not None
+        return self._process.wait(SOON)
 
     def end(self) -> None:
         if self._process:
@@ -191,3 +203,22 @@ def test_what_haproxy_refuses_is_not_loaded(entry: Entry) -> None:
     entry.write("new")
     entry.reload()
     entry.says("new")
+
+
+def test_a_change_does_not_restart_a_haproxy_that_is_stopping(entry: Entry) -> None:
+    """A drain stops HAProxy and changes its configuration at the same time."""
+    entry.grace = 60
+    entry.write("old")
+    entry.start()
+    entry.says("old")
+    with socket.create_connection(("127.0.0.1", entry.port), SOON) as client:
+        client.sendall(b"GET / HTTP/1.1\r\n")
+        entry.says("old")  # so the earlier connection has been accepted
+        entry.stop()
+        entry.says("")
+        entry.write("new")
+        entry.begin_reload().wait(SOON)
+        assert entry.answer() == ""
+        client.sendall(b"Host: a\r\n\r\n")
+        assert client.makefile("rb").read().endswith(b"old")
+    assert entry.wait() == 0
