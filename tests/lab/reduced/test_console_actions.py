@@ -5,6 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+from requests.adapters import HTTPAdapter, Retry
 
 from bob.actions.registry import ACTIONS
 from bob.backups.target import new_key
@@ -292,6 +293,8 @@ def test_the_actions_on_hosts_and_services(cloud, company):
         admin.act("control-operation", operation=restart["operation"], order=order)
         admin.until(f"/tasks/{restart['task']}", lambda data, _, it=state: data["state"] == it)
     cloud.lab.sound()
+    # n3 may hold the VIP, whose failover resets open connections. Repeat a GET, as browsers do.
+    admin.http.mount(admin.url, HTTPAdapter(max_retries=Retry(3, backoff_factor=1)))
     admin.run("maintain", node="n3")
     admin.run("end-maintenance", node="n3")
     cloud.lab.sound()
