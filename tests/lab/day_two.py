@@ -9,7 +9,7 @@ import yaml
 
 import bob.sandbox
 from bob.clients.consul.kv import leader_of
-from bob.keys import LEADER_KEY, OPERATIONS
+from bob.keys import LEADER_KEY
 from bob.operations.record import ConsulStore
 from tests import sftp
 from tests.bastion import make_key
@@ -104,12 +104,9 @@ def await_said(lab, text):
 
 def await_idle(lab):
     client = consul(lab)
-
-    def idle():
-        client.kv.get(OPERATIONS, consistent=True)  # after a boot, the leader first replays its log
-        return not ConsulStore(client).unfinished()
-
-    await_true(idle, what="no operation", deadline=3 * LONG, interval=1)
+    client.http.patience = LONG  # as a command: after a boot, the leader first replays its log
+    store = ConsulStore(client)
+    await_true(lambda: not store.unfinished(), what="no operation", deadline=3 * LONG, interval=1)
 
 
 def await_off(lab, *only):
