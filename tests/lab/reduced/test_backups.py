@@ -12,6 +12,9 @@ from tests.lab.upgrade_cloud.probes import killing_leaders
 
 pytestmark = [*MARKS[1:], pytest.mark.day_two]
 READ = "sudo mount /dev/vdb /mnt; cat note /mnt/note"
+# After the first login, cloud-init grows the root file system, and ext4 then fills its new inode
+# tables. That changes about 100 MB, which an incremental backup rightly reads.
+SETTLE = "sudo cloud-init status --wait; sudo mount -o remount,noinit_itable /"
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -44,12 +47,14 @@ def with_data(cloud, key, name):
 def test_a_vm_comes_back_in_place_after_its_deletion_and_in_a_drill(cloud, key):
     vm = cloud.launch(key, "web")
     cloud.bob("vm", "disk", "add", "web", "1")
+    inside(cloud, "web", SETTLE)
     inside(cloud, "web", "sudo sh -ec 'mkfs.ext4 -q /dev/vdb; mount /dev/vdb /mnt'")
     for word in ("first", "second"):  # no sync: only the freeze brings it to the disks
         inside(cloud, "web", f"echo {word} | sudo tee note /mnt/note")
         cloud.bob("vm", "backup", "web")
     first, second = backups(cloud, "web")
-    assert (first["frozen"], second["read"] < first["read"] / 10) == (True, True)
+    assert first["frozen"]
+    assert second["read"] < first["read"] / 10
     cloud.bob("vm", "snapshot", "web", "kept")
     cloud.bob("vm", "restore", "web", "--at", first["time"], "--yes")
     assert inside(cloud, "web", READ) == ["first", "first"]
