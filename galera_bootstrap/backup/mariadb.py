@@ -23,6 +23,7 @@ OWNER = "mysql"
 RESERVE = 512 << 20  # bytes kept free, so that a server on this disk can still write
 START_SECONDS = 1800.0
 STOP_SECONDS = 300.0
+STALL_SECONDS = 1800.0  # without output; InnoDB logs the progress of a recovery every 15 s
 
 
 def back_up(label: dict[str, Any], sink: archive.Sink) -> None:
@@ -65,10 +66,20 @@ def restore(file: Path) -> dict[str, Any]:
     LOG.info("preparing the backup")
     command = ["mariadb-backup", "--prepare", f"--target-dir={RESTORED}", "--use-memory=64M"]
     with _log() as log, _child(command, stdout=subprocess.DEVNULL, stderr=log) as process:
-        if process.wait():
+        if wait_unless_stalled(process, log):
             raise Failed(f"cannot prepare the backup: {_last(log)}")
     LOG.info("starting a test server on it")
     return _try()
+
+
+def wait_unless_stalled(process: subprocess.Popen[bytes], log: IO[bytes]) -> int:
+    """Return the exit status. Raises `Failed` if `log` does not grow for `STALL_SECONDS`."""
+    while True:
+        size = os.fstat(log.fileno()).st_size
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            return process.wait(STALL_SECONDS)
+        if os.fstat(log.fileno()).st_size == size:
+            raise Failed(f"mariadb-backup made no progress for {STALL_SECONDS:g} s: {_last(log)}")
 
 
 def _try() -> dict[str, Any]:
@@ -114,8 +125,9 @@ def _ask(where: Path) -> int:
         " WHERE variable_name = 'wsrep_ready') = 'ON'"
     )
     command = ["mariadb", f"--socket={where}", f"--user={OWNER}", "--batch", "--skip-column-names"]
+    command += ["--skip-ssl", "-e", sql]
     done = subprocess.run(
-        [*command, "--skip-ssl", "-e", sql], user=OWNER, capture_output=True, check=False
+        command, user=OWNER, capture_output=True, timeout=START_SECONDS, check=False
     )
     return int(done.stdout) if done.returncode == 0 else 0
 
