@@ -196,6 +196,7 @@ def live_migrate(session: Session, server: Any, host: str) -> Any:
     completes the migration, so only its record shows the outcome.
     """
     live = {"os-migrateLive": {"host": host or None, "block_migration": "auto"}}
+    earlier = _last_migration(session, server)
     try:
         moved = act(session, server, "live-migrating", live, server.status)
         if moved.compute_host != server.compute_host:
@@ -207,7 +208,7 @@ def live_migrate(session: Session, server: Any, host: str) -> Any:
         )
     except Permanent as failed:
         error = failed
-    if _outcome(session, server) != COMPLETED:
+    if _outcome(session, server, earlier.id if earlier else 0) != COMPLETED:
         raise error
     moved = settled(session, server, "waiting for")
     if moved.compute_host == server.compute_host or moved.status != server.status:
@@ -216,13 +217,17 @@ def live_migrate(session: Session, server: Any, host: str) -> Any:
     return moved
 
 
-def _outcome(session: Session, server: Any) -> str:
-    """Wait until the VM's last live migration is resolved, and return its status."""
+def _last_migration(session: Session, server: Any) -> Any:
+    found = session.cloud.compute.migrations(server_id=server.id, migration_type=LIVE)
+    return max(found, key=lambda each: each.id, default=None)
+
+
+def _outcome(session: Session, server: Any, after: int) -> str:
+    """Wait until the live migration that follows ID `after` is resolved; return its status."""
 
     def resolved() -> str:
-        found = session.cloud.compute.migrations(server_id=server.id, migration_type=LIVE)
-        last = max(found, key=lambda each: each.id, default=None)
-        if last is None or not last.dest_compute:
+        last = _last_migration(session, server)
+        if last is None or last.id <= after or not last.dest_compute:
             return FAILED  # no host has accepted it
         return last.status if last.status in RESOLVED else ""
 

@@ -21,10 +21,12 @@ def record(status, target="n3"):
 class Nova:
     """Shows each of `states`, a VM and its migration, until that migration has been read."""
 
-    def __init__(self, *states):
-        self.states, self.warnings = list(states), []
+    def __init__(self, *states, earlier="completed"):
+        self.states, self.warnings, self.requested = list(states), [], False
+        self.earlier = Some(id=1, status=earlier, dest_compute="n2")
 
     def post(self, path, json):
+        self.requested = True
         return Some(status_code=202, headers={"x-openstack-request-id": "req-1"})
 
     def get(self, path):
@@ -34,17 +36,19 @@ class Nova:
         return self.states[0][0]
 
     def migrations(self, **query):
+        if not self.requested:
+            return [self.earlier]
         last = self.states.pop(0)[1] if len(self.states) > 1 else self.states[0][1]
         if isinstance(last, Exception):
             raise last
-        return [last, Some(id=1, status="completed", dest_compute="n2")]
+        return [last, self.earlier] if last else [self.earlier]
 
     def migrate(self):
         session = Session(Some(compute=self), None, lambda _: None, self.warnings.append)
         return actions.live_migrate(session, vm("n2"), "n3")
 
 
-def test_a_plain_migration_needs_no_record():
+def test_a_plain_migration_does_not_wait_for_its_record():
     nova = Nova((vm("n3"), AssertionError()))
     assert (nova.migrate().compute_host, nova.warnings) == ("n3", [])
 
@@ -71,13 +75,20 @@ def test_a_migration_that_its_target_finishes_succeeds(interrupted):
         (vm("n2"), record("failed"), "was rolled back"),
         (vm("n2"), record("cancelled"), "was rolled back"),
         (vm("n2"), record("error", target=None), "was rolled back"),
-        (vm("n2"), record("completed"), "was rolled back"),  # an earlier migration's record
+        (vm("n2"), record("completed"), "was rolled back"),
         (vm("n3", "ERROR"), record("completed"), "is in the state ERROR"),
     ],
 )
 def test_other_outcomes_fail(server, migration, message):
     with pytest.raises(Permanent, match=message):
         Nova((server, migration)).migrate()
+
+
+@pytest.mark.parametrize("earlier", ["completed", "error"])
+def test_an_earlier_migration_is_not_taken_for_a_refused_one(earlier, monkeypatch):
+    monkeypatch.setattr(actions, "OUTCOME_SECONDS", 0)
+    with pytest.raises(Permanent, match="was rolled back"):
+        Nova((vm("n2"), None), earlier=earlier).migrate()
 
 
 def test_a_target_that_stays_down_leaves_the_outcome_open(monkeypatch):
