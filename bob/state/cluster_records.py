@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from bob import logs
 from bob.clients.api import Operator, Quorum
 from bob.clients.consul import Consul, KvEntry, Member, MemberStatus, Txn, TxnResult
-from bob.clients.consul.kv import MAX_BYTES, MAX_OPERATIONS
+from bob.clients.consul.txn import MAX_BYTES, MAX_OPERATIONS
 from bob.clients.nomad import JobState, Node, Nomad, Server
 from bob.errors import BobError, Conflict, Permanent
 from bob.keys import (

@@ -20,8 +20,8 @@ from types import SimpleNamespace
 
 from bob import keys, logs, toolchain
 from bob.clients.consul import Consul, MemberStatus
-from bob.clients.consul.kv import MAX_BYTES
 from bob.clients.consul.state import Agent
+from bob.clients.consul.txn import MAX_BYTES
 from bob.clients.nomad import Nomad
 from bob.daemon.codec import load
 from bob.election import Elector

@@ -24,7 +24,8 @@ from bob.clients.consul import (
     TxnResult,
     UserEvent,
 )
-from bob.clients.consul.kv import MAX_OPERATIONS, WAIT_SECONDS, next_index
+from bob.clients.consul.kv import WAIT_SECONDS, next_index
+from bob.clients.consul.txn import MAX_OPERATIONS
 from bob.clients.http import Unreachable
 from tests.fakes.fake_consul_state import ConsulState
 

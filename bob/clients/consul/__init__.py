@@ -10,18 +10,10 @@ from typing import TYPE_CHECKING, Any
 
 from bob.clients.api import Api
 from bob.clients.consul.dialect import ACL_NOT_FOUND
-from bob.clients.consul.kv import (
-    Indexed,
-    Kv,
-    KvEntry,
-    Session,
-    SessionGone,
-    SessionInfo,
-    Txn,
-    TxnOperation,
-    TxnResult,
-)
+from bob.clients.consul.entries import KvEntry
+from bob.clients.consul.kv import Indexed, Kv
 from bob.clients.consul.library import endpoints
+from bob.clients.consul.session import Session, SessionGone, SessionInfo
 from bob.clients.consul.state import (
     SERF_HEALTH,
     Agent,
@@ -37,6 +29,7 @@ from bob.clients.consul.state import (
     UserEvent,
     failed_everywhere,
 )
+from bob.clients.consul.txn import Txn, TxnOperation, TxnResult
 from bob.clients.http import Http, Refused, Unreachable
 
 if TYPE_CHECKING:

@@ -1,50 +1,42 @@
-"""Consul's KV store: compare-and-set, blocking reads, transactions, sessions and locks.
-
-Transactions are atomic. When a session ends, Consul releases its locks automatically.
-"""
+"""Consul's KV store: compare-and-set, blocking reads and locks."""
 
 from __future__ import annotations
 
-import base64
-import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from http import HTTPStatus
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Generic, TypeVar
 
+from bob.clients.consul.entries import KvEntry, entry_of, parse_entry
 from bob.clients.consul.library import Calls
-from bob.clients.http import Http, Refused, Unreachable, refusal
-from bob.errors import BobError, Permanent
+from bob.clients.consul.session import Session, SessionGone, SessionInfo
+from bob.clients.consul.txn import MAX_BYTES, MAX_OPERATIONS, Txn, TxnOperation, TxnResult, encoded
+from bob.clients.http import Unreachable
+
+# Includes the names that earlier releases defined here.
+__all__ = [
+    "MAX_BYTES",
+    "MAX_OPERATIONS",
+    "WAIT_SECONDS",
+    "Indexed",
+    "Kv",
+    "KvEntry",
+    "Session",
+    "SessionGone",
+    "SessionInfo",
+    "Txn",
+    "TxnOperation",
+    "TxnResult",
+    "blocking",
+    "encoded",
+    "leader_of",
+    "next_index",
+    "parse_entry",
+    "since",
+]
 
 T = TypeVar("T")
 WAIT_SECONDS = 25.0  # some releases and proxies drop an idle request after 30 s
 GONE = "invalid session"  # returned with status 500 when locking with an invalidated session
-NANOSECONDS = 1_000_000_000
-MAX_OPERATIONS = 128  # Consul's limit since 1.14
-MAX_BYTES = 512 * 1024  # per request; base64 makes values a third larger
-DENIED = "Permission denied"  # returned with the same status as a failed compare-and-set
-
-
-@dataclass(frozen=True, slots=True)
-class KvEntry:
-    """A key and its value. Pass `modify_index` as `cas`; `session` is "" if unlocked.
-
-    `lock_index` counts the lock's holders so far. It increases when a different session acquires
-    the lock, but not on reacquisition or release. Deleting the key, or writing it without
-    `acquire`, resets the count (measured on Consul 1.22).
-    """
-
-    key: str
-    value: bytes
-    flags: int
-    create_index: int
-    modify_index: int
-    lock_index: int
-    session: str
-
-    def json(self) -> Any:
-        """Parse the value as JSON. Raises `ValueError` if it is invalid."""
-        return json.loads(self.value)
 
 
 def leader_of(lock: KvEntry | None) -> str:
@@ -82,7 +74,7 @@ class Kv(Calls):
 
     def list_stale(self, prefix: str) -> tuple[KvEntry, ...]:
         """Like `list`, from any server. It works without a quorum."""
-        return tuple(map(_entry, self._consul.any_server.kv.get(prefix, recurse=True)[1] or ()))
+        return tuple(map(entry_of, self._consul.any_server.kv.get(prefix, recurse=True)[1] or ()))
 
     def lists(self, prefixes: Sequence[str]) -> dict[str, tuple[KvEntry, ...]]:
         """List the entries under several prefixes in one atomic request."""
@@ -117,7 +109,7 @@ class Kv(Calls):
             answered, found = since(index, wait, leader, leader, key, consistency="consistent")
         else:
             answered, found = since(index, wait, self._consul.any_server.kv.get, leader, key)
-        return Indexed(_entry(found) if found else None, next_index(index, answered))
+        return Indexed(entry_of(found) if found else None, next_index(index, answered))
 
     def await_change(self, prefix: str, index: int, wait: float) -> int:
         """Wait for a change under a prefix, without reading its values. Return the new index."""
@@ -131,7 +123,7 @@ class Kv(Calls):
         answered, found = since(
             index, wait, self._consul.any_server.kv.get, self._consul.kv.get, prefix, recurse=True
         )
-        return Indexed(tuple(map(_entry, found or ())), next_index(index, answered))
+        return Indexed(tuple(map(entry_of, found or ())), next_index(index, answered))
 
     def put(self, key: str, value: bytes | str, *, cas: int | None = None, flags: int = 0) -> bool:
         """Store `value`; return False if the compare-and-set failed.
@@ -192,236 +184,3 @@ def since(
 def next_index(asked: int, answered: int) -> int:
     """Return the index for the next blocking read; 0 if the server's index went backwards."""
     return 0 if answered < asked else max(answered, 1)
-
-
-def parse_entry(body: Mapping[str, Any]) -> KvEntry:
-    """Parse an entry from a transaction result, where the value is base64 or null."""
-    return _entry({**body, "Value": base64.b64decode(body["Value"] or "")})
-
-
-def _entry(body: Mapping[str, Any]) -> KvEntry:
-    """Parse an entry from py-consul, which returns None for an empty value."""
-    return KvEntry(
-        key=body["Key"],
-        value=body["Value"] or b"",
-        flags=body["Flags"],
-        create_index=body["CreateIndex"],
-        modify_index=body["ModifyIndex"],
-        lock_index=body["LockIndex"],
-        session=body.get("Session", ""),
-    )
-
-
-class SessionGone(BobError):
-    """The session is no longer valid: its TTL expired, a check failed, or it was destroyed."""
-
-    def __init__(self, session: str) -> None:
-        super().__init__(f"session {session} is gone", cure="Create a new one.")
-        self.session = session
-
-
-@dataclass(frozen=True, slots=True)
-class SessionInfo:
-    """A Consul session, invalidated if any of its `checks` fails. Times are in seconds."""
-
-    id: str
-    name: str
-    node: str
-    ttl: float
-    lock_delay: float
-    behavior: str
-    checks: tuple[str, ...]
-
-
-class Session(Calls):
-    """The session endpoints. A session belongs to the node of the agent that created it."""
-
-    def create(
-        self,
-        name: str,
-        *,
-        ttl: float,
-        lock_delay: float,
-        checks: Sequence[str] = (),
-        behavior: Literal["release", "delete"] = "release",
-    ) -> str:
-        """Create a session and return its id. `behavior` applies to its keys when it ends.
-
-        The session expires between `ttl` and twice `ttl` seconds after the last renewal, or as soon
-        as a node check in `checks` (such as "serfHealth") turns critical. Its keys then cannot be
-        locked for `lock_delay` seconds (at most 60).
-        """
-        # py-consul rejects a `ttl` below 10 s, although the agents' configuration sets that limit.
-        wanted = {
-            "Name": name,
-            "TTL": f"{round(ttl * 1000)}ms",
-            "LockDelay": f"{round(lock_delay * 1000)}ms",
-            "Behavior": behavior,
-            "NodeChecks": list(checks),
-        }
-        return str(self._http.request("PUT", "/v1/session/create", body=wanted).json()["ID"])
-
-    def renew(self, session: str) -> None:
-        """Reset the session's TTL. Raises `SessionGone`."""
-        try:
-            self._consul.session.renew(session)
-        except Refused as refusal:
-            if refusal.status != HTTPStatus.NOT_FOUND:
-                raise
-            raise SessionGone(session) from refusal
-
-    def destroy(self, session: str) -> None:
-        """Destroy the session, if it exists. This starts the lock delay."""
-        self._consul.session.destroy(session)
-
-    def info(self, session: str) -> SessionInfo | None:
-        """Return the session, or None if it no longer exists."""
-        _, found = self._consul.session.info(session)
-        if not found:
-            return None
-        return SessionInfo(
-            id=found["ID"],
-            name=found["Name"],
-            node=found["Node"],
-            ttl=_seconds(found["TTL"]),
-            lock_delay=found["LockDelay"] / NANOSECONDS,
-            behavior=found["Behavior"],
-            checks=tuple(found["NodeChecks"] or ()),
-        )
-
-
-def _seconds(text: str) -> float:
-    """Parse a TTL into seconds; "" means none. Consul echoes the unit that `create` sent."""
-    if text.endswith("ms"):
-        return float(text.removesuffix("ms")) / 1000
-    return float(text.removesuffix("s") or 0)
-
-
-@dataclass(frozen=True, slots=True)
-class TxnOperation:
-    """One KV operation in a transaction. Fields that are None are not sent."""
-
-    verb: str
-    key: str
-    value: bytes | None = None
-    index: int | None = None
-    session: str | None = None
-
-    def document(self) -> dict[str, Any]:
-        """Return the operation in API format."""
-        fields: dict[str, Any] = {"Verb": self.verb, "Key": self.key}
-        if self.value is not None:
-            fields["Value"] = base64.b64encode(self.value).decode()
-        if self.index is not None:
-            fields["Index"] = self.index
-        if self.session is not None:
-            fields["Session"] = self.session
-        return {"KV": fields}
-
-
-@dataclass(frozen=True, slots=True)
-class TxnResult:
-    """A transaction's result: the affected entries if `ok`, otherwise the errors.
-
-    A failed transaction changes nothing; `failed` holds the positions of the operations that
-    failed. Only entries requested with `get` have a value.
-    """
-
-    ok: bool
-    entries: tuple[KvEntry, ...] = ()
-    errors: tuple[str, ...] = ()
-    failed: tuple[int, ...] = ()
-
-
-class Txn(Calls):
-    """A transaction builder. `commit` sends all operations in one request."""
-
-    def __init__(self, http: Http) -> None:
-        super().__init__(http)
-        self.operations: list[TxnOperation] = []
-
-    def set(self, key: str, value: bytes | str) -> Txn:
-        """Store a value unconditionally."""
-        return self._add(TxnOperation("set", key, _bytes(value)))
-
-    def cas(self, key: str, value: bytes | str, index: int) -> Txn:
-        """Store a value if the entry still has this modify_index (0: does not exist)."""
-        return self._add(TxnOperation("cas", key, _bytes(value), index))
-
-    def delete(self, key: str) -> Txn:
-        return self._add(TxnOperation("delete", key))
-
-    def delete_cas(self, key: str, index: int) -> Txn:
-        """Delete a key if it still has this modify_index."""
-        return self._add(TxnOperation("delete-cas", key, index=index))
-
-    def delete_tree(self, prefix: str) -> Txn:
-        """Delete every key that begins with `prefix`."""
-        return self._add(TxnOperation("delete-tree", prefix))
-
-    def get(self, key: str) -> Txn:
-        """Read an entry at this point in the transaction. A missing one has modify_index 0.
-
-        The result omits the entry if the token may not read it.
-        """
-        return self._add(TxnOperation("get-or-empty", key))
-
-    def check_index(self, key: str, index: int) -> Txn:
-        """Fail unless the entry has this modify_index."""
-        return self._add(TxnOperation("check-index", key, index=index))
-
-    def check_absent(self, key: str) -> Txn:
-        """Fail if the key exists."""
-        return self._add(TxnOperation("check-not-exists", key))
-
-    def lock(self, key: str, value: bytes | str, session: str) -> Txn:
-        """Set the key and lock it for `session`. Fail if another session holds it."""
-        return self._add(TxnOperation("lock", key, _bytes(value), session=session))
-
-    def check_session(self, key: str, session: str) -> Txn:
-        """Fail unless `session` holds the lock on `key`."""
-        return self._add(TxnOperation("check-session", key, session=session))
-
-    def commit(self) -> TxnResult:
-        """Execute the transaction.
-
-        Raises `ValueError` for more than 128 operations, and `Permanent` if the values are too
-        large for one request. Raises `Refused` if the token lacks permission for an operation: that
-        is not a write conflict, so a retry would fail too.
-        """
-        if len(self.operations) > MAX_OPERATIONS:
-            raise ValueError(
-                f"{len(self.operations)} operations in one transaction; the limit is "
-                f"{MAX_OPERATIONS}"
-            )
-        if (
-            size := encoded(*(operation.value or b"" for operation in self.operations))
-        ) > MAX_BYTES:
-            raise Permanent(
-                f"{size // 1024} KiB in one transaction; Consul's limit is {MAX_BYTES // 1024} KiB",
-                cure="Split it into smaller changes.",
-            )
-        body = self._consul.txn.put([operation.document() for operation in self.operations])
-        errors = body.get("Errors") or ()
-        if denied := next((error["What"] for error in errors if DENIED in error["What"]), ""):
-            where = f"PUT {self._http.address}/v1/txn"
-            raise refusal(where, HTTPStatus.FORBIDDEN, denied.encode())
-        return TxnResult(
-            ok=not errors,
-            entries=tuple(parse_entry(result["KV"]) for result in body["Results"] or ()),
-            errors=tuple(error["What"] for error in errors),
-            failed=tuple(error["OpIndex"] for error in errors),
-        )
-
-    def _add(self, operation: TxnOperation) -> Txn:
-        self.operations.append(operation)
-        return self
-
-
-def encoded(*values: bytes | str) -> int:
-    """Return the total size of the values after base64 encoding, in bytes."""
-    return sum(4 * len(_bytes(value)) // 3 for value in values)
-
-
-def _bytes(value: bytes | str) -> bytes:
-    return value.encode() if isinstance(value, str) else value

@@ -27,6 +27,8 @@ STORED_MODULES = {
 }
 MOVED_NAMES = (
     "bob.backups.decide:parse_time",
+    "bob.clients.consul.kv:Session",
+    "bob.clients.consul.kv:Txn",
     "bob.cloud.defaults:Cloud",
     "bob.cloud.defaults:memory",
     "bob.cloud.launch:LaunchRequest",

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from pydantic import ValidationError
 
-from bob.clients.consul.kv import MAX_BYTES
+from bob.clients.consul.txn import MAX_BYTES
 from bob.errors import Temporary
 from bob.keys import CLUSTER_KEY, STORAGE, STORAGE_REPORT_KEY
 from bob.state.cluster_records import ClusterRecords, cluster_record
