@@ -3,8 +3,8 @@
 cd "$NOMAD_TASK_DIR" || exit
 layout() { sed 's/^\(  server [st][0-9]*\) .*/\1/' "$1"; }
 workers() { cat "/proc/$master/task/$master/children"; }
-# A HAProxy that is stopping has closed its sockets. A reload would start it again.
-listens() { grep -q " 00010000 .* $ADMIN_SOCKET" /proc/net/unix; }
+# A reload would restart a HAProxy that is stopping.
+reload() { [ ! -e stopping ] && kill -USR2 "$master"; }
 # Serialize reloads: HAProxy drops a signal that arrives during one.
 exec 9>reload.lock && flock 9 || exit
 # Work on a copy, since haproxy.cfg may change, or change back, at any time. cp would fail on a file
@@ -22,7 +22,7 @@ done
 # The marker line makes the comparison above fail, so the reload is retried until a new worker runs.
 { cat next.cfg && echo "# not loaded yet"; } >written.cfg && mv written.cfg loaded.cfg || exit
 for look in $(seq 100); do
-    [ $((look % 20)) != 1 ] || { listens && kill -USR2 "$master"; } || exit
+    [ $((look % 20)) != 1 ] || reload || exit
     sleep 0.1
     for worker in $(workers); do
         case " $before " in *" $worker "*) ;; *) exec mv next.cfg loaded.cfg ;; esac

@@ -92,14 +92,17 @@ class Entry:
             return ""
 
     def workers(self) -> list[str]:
-        assert self._process is not None
-        ident = self._process.pid
+        ident = int((self.folder / "haproxy.pid").read_text())
         return Path(f"/proc/{ident}/task/{ident}/children").read_text().split()
 
     def stop(self) -> None:
         """Begin a graceful stop, as Nomad does."""
         assert self._process is not None
         self._process.send_signal(signal.SIGUSR1)
+
+    def kill(self) -> None:
+        assert self._process is not None
+        self._process.kill()
 
     def wait(self) -> int:
         assert self._process is not None
@@ -222,3 +225,30 @@ def test_a_change_does_not_restart_a_haproxy_that_is_stopping(entry: Entry) -> N
         client.sendall(b"Host: a\r\n\r\n")
         assert client.makefile("rb").read().endswith(b"old")
     assert entry.wait() == 0
+
+
+@pytest.mark.parametrize("reloads", [False, True])
+def test_a_stop_during_a_start_or_reload_is_not_lost(entry: Entry, reloads: bool) -> None:
+    """The master re-executes itself after it forks a worker, and drops signals meanwhile."""
+    entry.write("old")
+    entry.start()
+    word = "old"
+    if reloads:
+        entry.says(word)
+        entry.write(word := "new")
+        script = entry.begin_reload()
+    wait_for(lambda: entry.answer() == word, what=word, deadline=SOON, interval=0.001)
+    entry.stop()
+    assert entry.wait() == 0
+    assert entry.answer() == ""
+    if reloads:
+        script.wait(SOON)
+
+
+def test_haproxy_ends_when_its_task_is_killed(entry: Entry) -> None:
+    """Otherwise it would keep serving an old configuration beside its successor."""
+    entry.write("old")
+    entry.start()
+    entry.says("old")
+    entry.kill()
+    entry.says("")
