@@ -58,7 +58,8 @@ def _load_children(rows: Sequence[Any], *, recursively: bool) -> None:
 
 
 def _root(row: Any) -> Any:
-    parents = (getattr(row, name, None) for name in PARENTS)
+    relationships = inspect(row).mapper.relationships  # a quota has columns of the same names
+    parents = (getattr(row, name) for name in PARENTS if name in relationships)
     return next((_root(each) for each in parents if each is not None), row)
 
 

@@ -50,6 +50,8 @@ def create(session, size):
 
     root = {"load_balancer_id": add(models.LoadBalancer, 0)}
     session.add(models.Vip(ip_address="192.0.2.1", vnic_type="normal", **root))
+    limits = dict.fromkeys(("load_balancer", "listener", "pool", "l7policy"), size)
+    session.add(models.Quotas(project_id=ident(models.Quotas, 0), **limits))
     for n in range(size):
         own = add(
             models.Pool, n, protocol="HTTP", lb_algorithm="ROUND_ROBIN", tls_enabled=False, **root
@@ -99,6 +101,13 @@ def read(session, queries):
     return plain(found, {}), shown, {name: round(e / len(found)) for name, e in cost.items()}
 
 
+def read_quota(session):
+    """A quota, whose columns are named like the other tables' relationships."""
+    session.expunge_all()
+    row = session.query(models.Quotas).filter_by(project_id=ident(models.Quotas, 0)).one()
+    return plain(row.to_data_model(), {})
+
+
 def assert_same(*both):
     lines = (json.dumps(each, indent=0, default=str).splitlines() for each in both)
     for ours, theirs in zip(*lines, strict=True):
@@ -114,10 +123,11 @@ def main():
         with api.get_session() as session:  # never committed
             create(session, size)
             graphs.OctaviaBase.to_data_model = original
-            stock = read(session, queries)
+            stock, quota = read(session, queries), read_quota(session)
             graphs.install()
             graphs.SHALLOW.set(False)
             whole = read(session, queries)
+            assert_same(read_quota(session), quota)
             graphs.SHALLOW.set(True)
             shallow = read(session, queries)
             assert_same(whole[0], stock[0])
