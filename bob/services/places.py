@@ -77,6 +77,7 @@ class Places:
     - `open`: the task drivers of each node that can take an instance now
     - `running`: the nodes of each service
     - `storage`: whether cluster storage is ready
+    - `undrained`: the ready nodes that are eligible or still draining, whatever their mark
     """
 
     zones: Mapping[str, str]
@@ -84,6 +85,7 @@ class Places:
     open: Mapping[str, frozenset[str]]
     running: Mapping[str, frozenset[str]]
     storage: bool = False
+    undrained: frozenset[str] = frozenset()
 
 
 def places_of(view: ClusterView) -> Places:
@@ -104,6 +106,11 @@ def places_of(view: ClusterView) -> Places:
         open={name: view.nodes[name].drivers for name in may_hold(view)},
         running=running,
         storage=any(found.get("ready") or found.get("primary") for found in view.storage.values()),
+        undrained=frozenset(
+            name
+            for name, node in view.nodes.items()
+            if node.ready and (node.eligible or node.draining)
+        ),
     )
 
 
@@ -125,12 +132,20 @@ def count_of(
     A service with local data never drops an instance because another node is in maintenance or has
     left, as the rest would lose quorum. Nor does it grow until it runs this catalogue's definition
     (`current`), since another release's job may not replicate its data.
+
+    Other counts drop only after a marked node's drain has stopped its instance. Before that, Nomad
+    would stop an instance of its own choice: on another node, or ahead of this one's handover.
     """
     if before and (before.scaled or isinstance(service.count, int)):
         return before.count
-    if isinstance(service.count, CountRule) and service.count.per_node is not None:
-        return instances(service.count, len(_fit(service, places)))
-    number = instances(service.count, len(places.members))
+    per_node = isinstance(service.count, CountRule) and service.count.per_node is not None
+    nodes = frozenset(_fit(service, places)) if per_node else places.members
+    number = instances(service.count, len(nodes))
+    if before and not service.stays:
+        nodes |= places.undrained.intersection(places.running.get(service.name, ()))
+        number = max(number, min(before.count, instances(service.count, len(nodes))))
+    if per_node:
+        return number
     if service.maximum_pinned and _is_pinned(service, places, before):
         number = min(number, service.maximum_pinned)
     if service.stays and before:

@@ -184,10 +184,33 @@ def test_the_number_of_instances_follows_the_cluster(world: World) -> None:
     assert keep(world, {}) == []
 
 
-def test_one_on_each_node_follows_nodes_that_come_and_go(world: World) -> None:
+@pytest.mark.parametrize("mark", ["maintenance", "leaving"])
+def test_one_on_each_node_stays_on_a_marked_node_until_its_drain(world: World, mark: str) -> None:
+    """The instance has to hand over its load balancers first."""
     world.deploy("each")
     assert world.spec("each").count == 4
-    world.context(Request("x", "x")).records.change_node("n4", state="leaving")
+    world.context(Request("x", "x")).records.change_node("n4", state=mark)
+    assert keep(world, {}) == []
+    world.nomad.nodes.drain(world.view().nodes["n4"].id, 60)
+    world.time.advance(60)
+    assert len(keep(world, {})) == 1
+    assert (world.spec("each").count, world.running_on("each")) == (3, ["n1", "n2", "n3"])
+
+
+def test_a_smaller_cluster_lowers_the_count_only_after_the_drain(world: World) -> None:
+    world.deploy("thing")
+    node = world.running_on("thing")[0]
+    world.context(Request("x", "x")).records.change_node(node, state="maintenance")
+    assert keep(world, {}) == []
+    world.nomad.nodes.drain(world.view().nodes[node].id, 60)
+    world.time.advance(60)
+    assert len(keep(world, {})) == 1
+    assert world.spec("thing").count == 2
+
+
+def test_one_on_each_node_does_not_count_a_node_that_is_down(world: World) -> None:
+    world.deploy("each")
+    world.fleet.set_status("n4", "down")
     assert len(keep(world, {})) == 1
     assert world.spec("each").count == 3
 
