@@ -6,7 +6,7 @@
 - `servers`: the choice of servers.
 - `document`: text decoding, and YAML parsing with the line of each key.
 - `facts`: a file's individually valid values, with their locations.
-- `rules`: cross-field validation and warnings.
+- `rules`, `compute_ha_rules`: cross-field validation and warnings, reported as `findings`.
 - `loading`: turns a file into a cluster and warnings, or reports all violations at once.
 - `schema`: the JSON Schema for editors.
 

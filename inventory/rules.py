@@ -7,39 +7,27 @@ A rule yields a `Finding` for each violation. Breaking one of `RULES` makes the 
 from __future__ import annotations
 
 import stat
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from ipaddress import IPv4Address, IPv4Network
-from itertools import combinations, product
+from itertools import combinations
 
 from inventory import vm_networks
+from inventory.compute_ha_rules import compute_ha_faults as compute_ha_faults  # public here too
+from inventory.compute_ha_rules import (
+    compute_ha_has_somebody_to_help,
+    compute_ha_keeps_its_rules,
+    death_can_be_proved,
+    fencing_scales,
+)
 from inventory.document import Place
 from inventory.facts import Facts
-from inventory.model import SINGLE_SERVER, ComputeHa, Times
+from inventory.findings import Finding as Finding
+from inventory.model import SINGLE_SERVER
 from inventory.names import NetworkName
 from inventory.values import AddressRange
 
 FEWEST_FREE = 2
 SUPPORTED_NODES = 50
-SHARED_POWER_FROM = 20  # with this many compute nodes, some probably share a chassis or a PDU
-SECTION = "compute_ha"
-RENEWAL_SECONDS = 1.0  # the lease renewal interval, and its timeout on each network
-ALONE_SECONDS = 6.0  # long enough for a Consul agent to restart (3 s on a busy host)
-LEAST_KILL = 1.0
-LEAST_WATCHDOG = 5.0  # the daemon that feeds it may restart
-LEAST_MARGIN = 1.0
-DRIFT = 0.05  # allows for clock drift, and for busy hosts polling late
-UP, DOWN = "up", "down"
-
-
-@dataclass(frozen=True)
-class Finding:
-    """A rule violation at `place`. `first` is the location that it conflicts with, if any."""
-
-    place: Place
-    message: str
-    first: Place | None = None
-
 
 Rule = Callable[[Facts], Iterator[Finding]]
 
@@ -199,136 +187,6 @@ def vm_network_is_apart(facts: Facts) -> Iterator[Finding]:
             yield Finding(("vm_network", field), message)
 
 
-def compute_ha_faults(section: ComputeHa, networks: Sequence[str]) -> Iterator[Finding]:
-    """Yield the errors in a `compute_ha` section that could let a VM run on two hosts.
-
-    `networks` are the cluster's networks, in order. A compute node counts its lease from when it
-    sent the last acknowledged renewal, and the other nodes from when they saw it. The configured
-    times must therefore cover every delay on either side.
-    """
-    for name, message in _times(section.times, len(networks)):
-        yield Finding((SECTION, "times", name), message)
-    if section.matrix:
-        yield from _matrix(section, networks)
-
-
-def compute_ha_keeps_its_rules(facts: Facts) -> Iterator[Finding]:
-    """Validate the `compute_ha` section, unless no networks are declared (reported elsewhere)."""
-    if facts.compute_ha is not None and facts.declared:
-        yield from compute_ha_faults(
-            facts.compute_ha, [n for n in NetworkName if n in facts.declared]
-        )
-
-
-def compute_ha_has_somebody_to_help(facts: Facts) -> Iterator[Finding]:
-    """Warn if compute HA can never fence a node.
-
-    The compute role is easily forgotten, and in a small cluster one node can exceed `max_percent`.
-    """
-    if facts.compute_ha is None:
-        return
-    count = sum(node.computes for node in facts.nodes)
-    if not count:
-        yield Finding((SECTION,), "has no effect: no node has the compute role")
-    elif facts.compute_ha.max_percent * count < 100:
-        yield Finding(
-            (SECTION, "max_percent"),
-            f"no node is ever fenced: one of {count} is {100 / count:.0f} % of all, and more than "
-            f"{facts.compute_ha.max_percent} % counts as a common-cause failure",
-        )
-
-
-def fencing_scales(facts: Facts) -> Iterator[Finding]:
-    """Warn of `max_hosts: 1` in a large cluster, where two failures at once are not a storm."""
-    count = sum(node.computes for node in facts.nodes)
-    if facts.compute_ha and facts.compute_ha.max_hosts == 1 and count >= SHARED_POWER_FROM:
-        yield Finding(
-            (SECTION, "max_hosts"),
-            f"if two of the {count} compute nodes fail together, neither is fenced; use auto",
-        )
-
-
-def size_is_supported(facts: Facts) -> Iterator[Finding]:
-    """Warn if the cluster has more nodes than the README's supported limit."""
-    if len(facts.nodes) > SUPPORTED_NODES:
-        yield Finding(
-            ("nodes",),
-            f"{len(facts.nodes)} nodes are more than the supported {SUPPORTED_NODES}; consider "
-            "several clusters",
-        )
-
-
-def death_can_be_proved(facts: Facts) -> Iterator[Finding]:
-    """Warn of a missing watchdog or BMC: evacuation needs proof that a host's VMs are dead."""
-    if facts.compute_ha is None:
-        return
-    if facts.compute_ha.watchdog == "none":
-        yield Finding(
-            (SECTION, "watchdog"),
-            "without a watchdog, only the BMC can prove that a silent node is dead: if that does "
-            "not respond either, its VMs stay down",
-        )
-    for node in facts.nodes:
-        if node.computes and node.bmc is None:
-            yield Finding(
-                node.place,
-                "a compute node without a bmc: if it goes silent, evacuation waits for its "
-                "watchdog",
-            )
-
-
-def _times(times: Times, networks: int) -> Iterator[tuple[str, str]]:
-    """Yield the key and an explanation for each time that is below its safe minimum."""
-    total = times.lease + times.kill + times.watchdog
-    renewals = (
-        "a renewal must have time to fail on every network before the lease expires (1 s until "
-        f"the next one, 1 s for each network of {networks}, 1 s to spare)"
-    )
-    delays = (
-        f"{LEAST_MARGIN:g} s and {100 * DRIFT:g} % of lease + kill + watchdog ({total:g} s), "
-        "because clocks drift and busy hosts are late"
-    )
-    lease = RENEWAL_SECONDS * (networks + 2), renewals
-    if networks == 1:
-        lease = ALONE_SECONDS, "there is only one network, and its Consul agent may restart"
-    least = {
-        "lease": lease,
-        "kill": (LEAST_KILL, "no host can kill all its VMs and confirm it faster"),
-        "watchdog": (LEAST_WATCHDOG, "a restarting daemon must be back in time to feed it"),
-        "margin": (LEAST_MARGIN + DRIFT * total, delays),
-    }
-    for name, (seconds, why) in least.items():
-        if (given := getattr(times, name)) < seconds:
-            yield name, f"{given:g} s < {seconds:g} s: {why}"
-
-
-def _matrix(section: ComputeHa, networks: Sequence[str]) -> Iterator[Finding]:
-    place: Place = (SECTION, "matrix")
-    order = ", ".join(networks)
-    rows: dict[tuple[str, ...], str] = {}
-    for row, action in section.matrix.items():
-        words = tuple(row.split())
-        if wrong := [word for word in words if word not in (UP, DOWN)]:
-            yield Finding(
-                (*place, row),
-                f"{wrong[0]!r} is neither up nor down; write one of them for each network: {order}",
-            )
-        elif len(words) != len(networks):
-            yield Finding(
-                (*place, row), f"{len(words)} words for {len(networks)} networks: {order}"
-            )
-        elif words in rows:
-            yield Finding((*place, row), "the same row is given twice")
-        else:
-            rows[words] = action
-    needed = list(product((UP, DOWN), repeat=len(networks)))
-    if missing := [" ".join(row) for row in needed if row not in rows]:
-        yield Finding(place, f"rows are missing ({order}): {'; '.join(missing)}")
-    if rows.get(needed[0], "none") != "none":
-        well = " ".join(needed[0])
-        yield Finding((*place, well), f"{rows[needed[0]]}, while all networks are up: must be none")
-
-
 RULES: tuple[Rule, ...] = (
     mgmt_is_declared,
     ranges_are_disjoint,
@@ -345,6 +203,16 @@ RULES: tuple[Rule, ...] = (
     vm_network_is_apart,
     compute_ha_keeps_its_rules,
 )
+
+
+def size_is_supported(facts: Facts) -> Iterator[Finding]:
+    """Warn if the cluster has more nodes than the README's supported limit."""
+    if len(facts.nodes) > SUPPORTED_NODES:
+        yield Finding(
+            ("nodes",),
+            f"{len(facts.nodes)} nodes are more than the supported {SUPPORTED_NODES}; consider "
+            "several clusters",
+        )
 
 
 def two_zones_cannot_be_spread(facts: Facts) -> Iterator[Finding]:

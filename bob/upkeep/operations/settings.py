@@ -23,8 +23,9 @@ from bob.upkeep.compute_ha.steps import STEPS
 from bob.upkeep.rotation.absence import ABSENT_NODES, absent, refuse_to_kill
 from bob.waiting import Deadline
 from inventory import Cluster, NetworkName, Node, vm_networks
+from inventory.compute_ha_rules import compute_ha_faults
 from inventory.document import key
-from inventory.rules import compute_ha_faults, range_faults
+from inventory.rules import range_faults
 
 NAME = "settings"
 COMPUTE_HA = "compute_ha"
