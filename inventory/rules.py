@@ -12,7 +12,16 @@ from ipaddress import IPv4Address, IPv4Network
 from itertools import combinations
 
 from inventory import vm_networks
-from inventory.compute_ha_rules import compute_ha_faults as compute_ha_faults  # public here too
+from inventory.compute_ha_rules import ALONE_SECONDS as ALONE_SECONDS
+from inventory.compute_ha_rules import DOWN as DOWN
+from inventory.compute_ha_rules import DRIFT as DRIFT
+from inventory.compute_ha_rules import LEAST_KILL as LEAST_KILL
+from inventory.compute_ha_rules import LEAST_MARGIN as LEAST_MARGIN
+from inventory.compute_ha_rules import LEAST_WATCHDOG as LEAST_WATCHDOG
+from inventory.compute_ha_rules import RENEWAL_SECONDS as RENEWAL_SECONDS
+from inventory.compute_ha_rules import SECTION as SECTION
+from inventory.compute_ha_rules import UP as UP
+from inventory.compute_ha_rules import compute_ha_faults as compute_ha_faults
 from inventory.compute_ha_rules import (
     compute_ha_has_somebody_to_help,
     compute_ha_keeps_its_rules,
