@@ -17,7 +17,7 @@ from bob.errors import BobError, Permanent, ScopeHeld
 from bob.machine.programs import attempt
 from bob.operations.kind import submit
 from bob.operations.record import ConsulStore, Request, State, StepState
-from bob.power.host import COMPUTE_UNIT, HOLD, HOLD_FILE, later
+from bob.power.host import HOLD, HOLD_FILE, STOP_COMPUTE, later
 from bob.power.operations.shutdown import KIND, SCOPE, PowerOff
 from bob.provision.agent_config import CONFIG_FILE, AgentConfig
 from bob.provision.agents import LOOPBACK, consul_agent
@@ -58,7 +58,7 @@ def stop_own_guests(grace: int) -> None:
     if Path(HOME).exists():
         Path(HOLD_FILE).parent.mkdir(parents=True, exist_ok=True)
         Path(HOLD_FILE).write_bytes(HOLD)
-        for words in (("daemon-reload",), ("stop", COMPUTE_UNIT)):
+        for words in (("daemon-reload",), STOP_COMPUTE):
             attempt("systemctl", *words, seconds=30.0)
         guests.shut_down(grace)
 

@@ -8,6 +8,8 @@ COMPUTE_UNIT = "nova-compute"
 HOLD_FILE = f"/run/systemd/system/{COMPUTE_UNIT}.service.d/bob-hold.conf"
 HOLD = f"[Unit]\nConditionPathExists=!{HOLD_FILE}\n".encode()
 """The drop-in that keeps nova-compute from starting until the next boot."""
+STOP_COMPUTE = ("stop", "--job-mode=replace-irreversibly", COMPUTE_UNIT)
+"""systemctl's arguments. The compute service's next start request would cancel an ordinary stop."""
 
 
 def later(verb: str, seconds: int) -> tuple[str, ...]:

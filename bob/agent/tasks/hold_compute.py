@@ -14,7 +14,7 @@ from bob.agent import files
 from bob.agent.units import QUICK_SECONDS, Units
 from bob.agent.work import Work
 from bob.errors import DeadlinePassed, Temporary
-from bob.power.host import COMPUTE_UNIT, HOLD, HOLD_FILE
+from bob.power.host import COMPUTE_UNIT, HOLD, HOLD_FILE, STOP_COMPUTE
 from bob.provision.rendering import NodeFile
 from bob.provision.wiping import COMPUTE_HOME
 from bob.waiting import Deadline, wait_for
@@ -48,7 +48,8 @@ def hold(work: Work) -> None:
     units = Units(work.machine, work.deadline)
     files.replace(work.machine, NodeFile(DROP_IN, HOLD))
     units.reload()
-    units.stop(UNIT)
+    if units.there(UNIT):
+        work.check_output("systemctl", *STOP_COMPUTE)
 
 
 def release(work: Work) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 
 from bob.agent.tasks import hold_compute, vms
 from bob.agent.work import Work
+from bob.errors import BobError
 from bob.power.host import BOOT_ID, TIMER, later
 from bob.provision.agents import HA_UNIT, NOMAD_UNIT
 from sidecars.compute import guests
@@ -35,11 +36,15 @@ def _units(work: Work, verb: str, *names: str) -> None:
 def _stop_guests(work: Work) -> list[str]:
     """Stop nova-compute, shut down the VMs, and return those that had to be forced off.
 
-    Nova does not see the VMs stop, so it restarts them when the host boots.
+    Nova does not see the VMs stop, so it restarts them when the host boots. They are shut down even
+    if nova-compute cannot be stopped, because their storage is about to go away.
     """
     if not work.machine.path(HOME).exists():
         return []
-    hold_compute.hold(work)
+    try:
+        hold_compute.hold(work)
+    except (BobError, OSError) as error:
+        work.say(f"nova-compute may still be running: {error}")
     return guests.shut_down(work.args["grace"])
 
 

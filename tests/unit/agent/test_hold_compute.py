@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bob.agent.machine import Ran
-from bob.agent.tasks import hold_compute
+from bob.agent.tasks import hold_compute, power
 from bob.provision.wiping import COMPUTE_HOME
 from tests.unit.agent.agent_doubles import PlayedMachine, work
 
@@ -52,6 +52,30 @@ def test_a_hold_needs_no_libvirt(tmp_path, monkeypatch):
     host = Host(tmp_path, monkeypatch)
     host.libvirt_is_up = False
     assert hold_compute.run(work(host, hold=True)) == {"vms": ["at-home", "stray"], "defined": []}
+
+
+def test_a_start_request_does_not_cancel_the_hold(tmp_path, monkeypatch):
+    class Contested(Host):
+        def run(self, *argv, timeout):
+            if argv[:2] == ("systemctl", "stop") and "--job-mode=replace-irreversibly" not in argv:
+                return Ran(1, "Job for nova-compute.service canceled.")
+            return super().run(*argv, timeout=timeout)
+
+    host = Contested(tmp_path, monkeypatch)
+    hold_compute.run(work(host, hold=True))
+    assert not host.running
+
+
+def test_a_shutdown_stops_the_guests_even_if_nova_compute_does_not_stop(tmp_path, monkeypatch):
+    class Stuck(Host):
+        def run(self, *argv, timeout):
+            return Ran(1, "timed out") if "stop" in argv else super().run(*argv, timeout=timeout)
+
+    host, graces = Stuck(tmp_path, monkeypatch), []
+    host.file(power.BOOT_ID).write_text("boot")
+    monkeypatch.setattr(power.guests, "shut_down", graces.append)
+    power.run(work(host, action="stop-guests", boot="boot", grace=60))
+    assert graces == [60]
 
 
 def test_the_release_restarts_the_network_agents_before_nova_compute(tmp_path, monkeypatch):

@@ -19,5 +19,6 @@ def test_without_the_robot_ceph_stays_up_for_the_whole_grace_time(monkeypatch, t
     ups.main()
 
     assert f"--on-active={100 + ups.SKEW_SECONDS} " in done[0]
-    assert done[1:] == ["systemctl daemon-reload", "systemctl stop nova-compute", 100]
+    stop = "systemctl stop --job-mode=replace-irreversibly nova-compute"
+    assert done[1:] == ["systemctl daemon-reload", stop, 100]
     assert (tmp_path / "unit.d/hold.conf").read_bytes() == ups.HOLD
