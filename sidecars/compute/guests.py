@@ -11,6 +11,7 @@ import time
 from sidecars.runtime.process import run
 
 GRACE_SECONDS, PRESS_SECONDS = 180.0, 10.0
+LIBVIRT_SECONDS = 60.0  # enough for healthcheck to restart a hung libvirtd
 NAME = "bob-vm-guests.service"
 # Units stop in reverse order. nova-compute goes first, so Nova still lists the VMs as running.
 UNIT = f"""\
@@ -33,16 +34,24 @@ WantedBy=multi-user.target
 """
 
 
-def _running() -> list[str]:
-    return run("virsh", "list", "--uuid").split()
+def _running(end: float, *filters: str) -> list[str]:
+    """List the VMs, waiting for a libvirtd that restarts, but not beyond `end`."""
+    end = min(end, time.monotonic() + LIBVIRT_SECONDS)
+    while True:
+        try:
+            return run("virsh", "list", "--uuid", *filters).split()
+        except OSError:
+            if time.monotonic() >= end:
+                raise
+        time.sleep(1.0)
 
 
 def shut_down(grace: float) -> list[str]:
     """Shut down all VMs in parallel. Return those forced off after `grace`. Raises `OSError`."""
     end, press = time.monotonic() + grace, 0.0
-    for vm in run("virsh", "list", "--uuid", "--state-paused").split():
+    for vm in _running(end, "--state-paused"):
         run("virsh", "resume", vm, check=False)
-    while (left := _running()) and time.monotonic() < end:
+    while (left := _running(end)) and time.monotonic() < end:
         if time.monotonic() >= press:
             mode = [] if press else ["--mode=acpi"]  # retries use the guest agent, if any
             for vm in left:
