@@ -230,7 +230,10 @@ def _steps(operation: Operation, now: datetime.datetime) -> Table:
         again = f" [yellow](attempt {step.attempts})[/]" if step.attempts > 1 else ""
         duration = f"[dim]{took:.1f} s[/]" if took is not None else ""
         said = f"[dim]{escape(step.said)}[/]"
-        table.add_row(MARKS[step.state], escape(step.title) + again, duration, said)
+        mark = "[yellow]![/]" if step.state == "done" and step.warnings else MARKS[step.state]
+        table.add_row(mark, escape(step.title) + again, duration, said)
+        for warning in step.warnings:
+            table.add_row("", f"[yellow]{escape(warning)}[/]", "")
         if step.error and step.state != "done":
             table.add_row("", f"[red]{escape(step.error)}[/]", "")
     return table

@@ -33,8 +33,14 @@ def shutdown(
     question = f"Shut down all VMs and hosts of {context.cluster}?"
     made = record(context, Request("shutdown", context.cluster, params), yes=yes, question=question)
     assert not isinstance(made, str)  # noqa: S101 - there is always something to do
-    if error := failure(watch(context.consul(), made.operation.id, through="off")):
+    operation = watch(context.consul(), made.operation.id, through="off")
+    if error := failure(operation):
         raise error
-    view = {"schema": "bob/shutdown/1", "cluster": context.cluster, "operation": made.operation.id}
+    view = {
+        "schema": "bob/shutdown/1",
+        "cluster": context.cluster,
+        "operation": operation.id,
+        "warnings": [each for step in operation.steps for each in step.warnings],
+    }
     line = "The hosts are powering off. Once they are off, switch them on, or run: bob startup"
     console.emit(view, output, lambda: console.out.print(line))

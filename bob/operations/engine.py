@@ -22,6 +22,7 @@ from bob.waiting import SYSTEM_CLOCK, Clock, Deadline, sleep, some_ended
 
 BACK_OFF_LIMIT = 30.0
 REPLAY_SECONDS = 3.0
+STORED_WARNINGS = 10
 OUTAGE_BACK_OFF = 1 / 8  # fraction of the outage's duration so far
 TAKEN_UP = frozenset({State.PENDING, State.RUNNING, State.FAILED})
 TAKEN_BACK = frozenset({State.ABORTING, State.FAILED})
@@ -83,6 +84,12 @@ def _retryable(error: Temporary | Refused) -> Temporary:
     if ACL_NOT_FOUND not in error.message:
         raise error
     return Temporary(error.message, cure=error.cure, delay=REPLAY_SECONDS)
+
+
+def _abridged(warnings: tuple[str, ...]) -> tuple[str, ...]:
+    """Limit the size of a record, as a step may fail on hundreds of hosts."""
+    more = len(warnings) - STORED_WARNINGS
+    return (*warnings[:STORED_WARNINGS], f"and {more} more") if more > 0 else warnings
 
 
 def prerequisites(steps: Sequence[Step[Any]]) -> dict[str, frozenset[str]]:
@@ -209,8 +216,14 @@ class Engine(Generic[C]):
     def _run_step(self, step: Step[C], context: C) -> None:
         try:
             applied = self._apply(step, context)
-            finished = self._saved.step(step.name).finished or self._utc()  # from an earlier run
-            done = self._change(step, state=StepState.DONE, finished=finished, error="")
+            stored = self._saved.step(step.name)
+            done = self._change(
+                step,
+                state=StepState.DONE,
+                finished=stored.finished or self._utc(),  # from an earlier run
+                error="",
+                warnings=_abridged(step.warnings) if applied else stored.warnings,
+            )
         except (LockLost, Conflict):
             raise
         except BobError as error:

@@ -117,7 +117,8 @@ class StepRecord(BaseModel):
     """One step as stored. Times are UTC; `error` is the last failure, empty once done.
 
     `final`: once it has begun, the operation can no longer be aborted. `said` is the progress
-    of a running step, in operations whose steps run in parallel.
+    of a running step, in operations whose steps run in parallel. `warnings` are the failures
+    that a done step continued after.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -130,6 +131,7 @@ class StepRecord(BaseModel):
     started: datetime.datetime | None = None
     finished: datetime.datetime | None = None
     error: str = ""
+    warnings: tuple[str, ...] = ()
     said: str = ""
 
 

@@ -76,12 +76,14 @@ class Step(ABC, Generic[C]):
     - `final`: the point of no return. Once this step has started, the operation cannot be aborted.
     - `after`: the earlier steps that this one waits for; None means the previous step. Steps that
       do not wait for each other run in parallel.
+    - `warnings`: the failures that `apply` continued after. They are stored when the step is done.
     """
 
     name: str
     title: str
     after: tuple[str, ...] | None = None
     timeout: float = 120.0
+    warnings: tuple[str, ...] = ()
     attempts: ClassVar[int] = 3
     final: ClassVar[bool] = False
     request_left_traces: ClassVar[bool] = False

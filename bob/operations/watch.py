@@ -224,4 +224,5 @@ def _step_lines(before: StepRecord | None, step: StepRecord, *, named: bool) -> 
     began = [] if before and before.state is StepState.RUNNING else [f"==> {step.title}"]
     took = seconds(step, step.finished or datetime.datetime.now(datetime.UTC))
     done = f"done in {took:.1f} s" if took is not None else "done"
-    return [*began, f"    {done}: {step.title}" if named else f"    {done}"]
+    warnings = [f"    warning: {each}" for each in step.warnings]
+    return [*began, *warnings, f"    {done}: {step.title}" if named else f"    {done}"]

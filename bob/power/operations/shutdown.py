@@ -10,7 +10,7 @@ import json
 import time
 from abc import abstractmethod
 from collections.abc import Callable, Collection, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -40,40 +40,6 @@ PAUSE = json.dumps({"who": "bob", "why": "the site is shut down"}).encode()
 TASK_SECONDS, STOP_SECONDS, RETURN_SECONDS = 30.0, 90.0, 600.0
 
 
-@contextmanager
-def _regardless(context: OperationContext) -> Iterator[None]:
-    try:
-        yield
-    except INTERRUPTIONS:
-        raise
-    except BobError as error:
-        context.say(f"continuing despite: {error}")
-
-
-def _tell(
-    context: OperationContext,
-    action: str,
-    seconds: float,
-    only: Collection[str] | None = None,
-    **args: Any,
-) -> dict[str, dict[str, Any]]:
-    """Run a power task on the live hosts (or `only` these); return the results that arrive."""
-    boots, results = recall(context, "boots") or {}, {}
-    hosts = [host for host in _alive(context) if only is None or host in only]
-    for host in hosts:
-        start_task(
-            context, host, TASK, action=action, boot=boots.get(host), seconds=seconds, **args
-        )
-    deadline = Deadline(seconds, context.clock)
-    for host in hosts:
-        with _regardless(context):
-            results[host] = await_task(context, host, TASK, deadline)
-    late = {host: each["boot"] for host, each in results.items() if host not in boots}
-    if late and action != "resume":
-        note(context, "boots", boots | late)
-    return results
-
-
 def _alive(context: OperationContext) -> list[str]:
     """List the live nodes from gossip. Building a cluster view would block on Nomad."""
     return [m.name for m in context.consul.agent.members() if m.status is MemberStatus.ALIVE]
@@ -87,7 +53,46 @@ def _has_rebooted(context: OperationContext) -> bool:
     return time.time() - ULID.from_str(context.operation.id).timestamp > time.monotonic() - began
 
 
-class BeforeOutage(Once):
+class BestEffort(Once):
+    """A step that continues after failures, and records them as warnings."""
+
+    @contextmanager
+    def regardless(self, context: OperationContext) -> Iterator[None]:
+        """Turn a failure into a warning."""
+        try:
+            yield
+        except INTERRUPTIONS:
+            raise
+        except BobError as error:
+            context.say(f"continuing despite: {error}")
+            self.warnings += (error.message,)
+
+    def tell(
+        self,
+        context: OperationContext,
+        action: str,
+        seconds: float,
+        only: Collection[str] | None = None,
+        **args: Any,
+    ) -> dict[str, dict[str, Any]]:
+        """Run a power task on the live hosts (or `only` these); return the results that arrive."""
+        boots, results = recall(context, "boots") or {}, {}
+        hosts = [host for host in _alive(context) if only is None or host in only]
+        for host in hosts:
+            start_task(
+                context, host, TASK, action=action, boot=boots.get(host), seconds=seconds, **args
+            )
+        deadline = Deadline(seconds, context.clock)
+        for host in hosts:
+            with self.regardless(context):
+                results[host] = await_task(context, host, TASK, deadline)
+        late = {host: each["boot"] for host, each in results.items() if host not in boots}
+        if late and action != "resume":
+            note(context, "boots", boots | late)
+        return results
+
+
+class BeforeOutage(BestEffort):
     """A best-effort shutdown step, skipped if the leader has rebooted since the request."""
 
     @abstractmethod
@@ -96,7 +101,7 @@ class BeforeOutage(Once):
 
     def run(self, context: OperationContext, deadline: Deadline) -> None:
         if not _has_rebooted(context):
-            with _regardless(context):
+            with self.regardless(context):
                 self.act(context)
 
 
@@ -108,10 +113,10 @@ class PauseHa(BeforeOutage):
 
     def act(self, context: OperationContext) -> None:
         context.records.change(HA_PAUSE_KEY, lambda entry: entry.value if entry else PAUSE)
-        _tell(context, "", TASK_SECONDS)
+        self.tell(context, "", TASK_SECONDS)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        _tell(context, "resume", TASK_SECONDS)
+        self.tell(context, "resume", TASK_SECONDS)
         _resume(context)
         start_order.start(context)
 
@@ -124,9 +129,9 @@ class StopGuests(BeforeOutage):
 
     def act(self, context: OperationContext) -> None:
         grace = context.request.params["grace"]
-        results = _tell(context, "stop-guests", grace + STOP_SECONDS, grace=grace)
+        results = self.tell(context, "stop-guests", grace + STOP_SECONDS, grace=grace)
         if forced := [vm for each in results.values() for vm in each["forced"]]:
-            context.say(f"cut the power of {len(forced)} VMs: {', '.join(forced[:10])}")
+            self.warnings += (f"VMs forced off ({len(forced)}): {', '.join(forced[:10])}",)
         start_order.hold(context, {*results})
 
 
@@ -157,12 +162,12 @@ class StopServices(BeforeOutage):
     title = "Stop Nomad, Galera and RabbitMQ"
 
     def act(self, context: OperationContext) -> None:
-        _tell(context, "stop-agents", STOP_SECONDS)
+        self.tell(context, "stop-agents", STOP_SECONDS)
         if read_spec(context.consul, database.SERVICE):
             known = database.look(context.consul)
             for host in sorted(known.members, key=lambda each: each == known.writer):
-                _tell(context, "stop-service", STOP_SECONDS, [host], service=database.SERVICE)
-        _tell(context, "stop-service", STOP_SECONDS, service="rabbitmq")
+                self.tell(context, "stop-service", STOP_SECONDS, [host], service=database.SERVICE)
+        self.tell(context, "stop-service", STOP_SECONDS, service="rabbitmq")
 
 
 class PowerOff(BeforeOutage):
@@ -175,11 +180,11 @@ class PowerOff(BeforeOutage):
     def act(self, context: OperationContext) -> None:
         nodes = context.records.nodes()
         servers = {name for name, spec in nodes.items() if spec.role == SERVER}
-        _tell(context, "off", TASK_SECONDS, nodes.keys() - servers, delay=3)
-        _tell(context, "off", TASK_SECONDS, servers, delay=10)
+        self.tell(context, "off", TASK_SECONDS, nodes.keys() - servers, delay=3)
+        self.tell(context, "off", TASK_SECONDS, servers, delay=10)
 
 
-class Resume(Once):
+class Resume(BestEffort):
     """Waits for the hosts to boot, then resumes compute HA and unsets Ceph's flags.
 
     Services and VMs start by themselves. A host that has not returned is then treated as failed.
@@ -192,15 +197,23 @@ class Resume(Once):
     def run(self, context: OperationContext, deadline: Deadline) -> None:
         hosts = set(recall(context, "boots") or ())
         if not recall(context, "returned"):
-            _await(context, "the power-off", lambda: _has_rebooted(context))
-            _tell(context, "resume", TASK_SECONDS)
-            _await(context, "the hosts", lambda: hosts <= {*_alive(context)})
-            _tell(context, "resume", TASK_SECONDS)
-            _await(
+            self._await(context, "the power-off", lambda: _has_rebooted(context))
+            self.tell(context, "resume", TASK_SECONDS)
+            self._await(context, "the hosts", lambda: hosts <= {*_alive(context)})
+            self.tell(context, "resume", TASK_SECONDS)
+            self._await(
                 context, "their networks", lambda: all(map(context.view().whole, _alive(context)))
             )
             note(context, "returned", True)
         _resume(context)
+
+    def _await(self, context: OperationContext, what: str, condition: Callable[[], bool]) -> None:
+        context.say(f"waiting for {what}")
+        try:
+            deadline = Deadline(RETURN_SECONDS, context.clock)
+            wait_for(condition, what=what, deadline=deadline, interval=2)
+        except DeadlinePassed as error:
+            self.warnings += (error.message,)
 
 
 class StartVms(Once):
@@ -212,12 +225,6 @@ class StartVms(Once):
 
     def run(self, context: OperationContext, deadline: Deadline) -> None:
         start_order.start(context)
-
-
-def _await(context: OperationContext, what: str, condition: Callable[[], bool]) -> None:
-    context.say(f"waiting for {what}")
-    with suppress(DeadlinePassed):
-        wait_for(condition, what=what, deadline=Deadline(RETURN_SECONDS, context.clock), interval=2)
 
 
 def _resume(context: OperationContext) -> None:

@@ -23,6 +23,7 @@ class TaskStep:
     title: str
     state: str
     seconds: float | None
+    warnings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -84,7 +85,8 @@ def _steps(operation: Operation) -> Iterator[TaskStep]:
             else None
         )
         failed = f"“{step.title}”" in operation.cause  # even if it has since been rolled back
-        yield TaskStep(step.title, (StepState.FAILED if failed else step.state).value, took)
+        state = StepState.FAILED if failed else step.state
+        yield TaskStep(step.title, state.value, took, step.warnings)
 
 
 def _task(entry: Entry, operation: Operation | None) -> Task:
