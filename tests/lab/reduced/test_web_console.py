@@ -59,6 +59,10 @@ def launch(browser, name, state="done", **more):
     browser.submit(f"bob launch {name}", state, name=name, **TINY, **more)
 
 
+def pending(requests):
+    return [each["id"] for each in requests if each["state"] == "pending"]
+
+
 def open_console(browser, name):
     browser.press(name)
     browser.press("Console")
@@ -130,7 +134,8 @@ def test_a_member_has_only_the_project_and_asks_for_more(
     launch(browser, "second", "failed")
     browser.click(CSS, "dialog [data-form]")
     browser.submit("--cores 2", cores="2", reason="a second build machine")
-    admin.run("grant-quota", request=admin.get("/people")["requests"][0]["id"])
+    people = admin.until("/people", lambda data, _: pending(data["requests"]))
+    admin.run("grant-quota", request=pending(people["requests"])[0])
     launch(browser, "second")
     browser.click(CSS, "nav [href^='/projects']")
     browser.tells("of 2")
