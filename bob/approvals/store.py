@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -97,6 +98,18 @@ def change(consul: Consul, ident: str, how: Callable[[Ticket], Ticket]) -> Ticke
         if after == before or _saving(consul, entry, after).commit().ok:
             return after
     raise Conflict("the request keeps changing", cure="Try again.")
+
+
+def pending(consul: Consul, project: str) -> list[Ticket]:
+    """List a project's pending requests."""
+    return [e for e in read_all(consul) if (e.project, e.state) == (project, PENDING)]
+
+
+def refuse_orphans(consul: Consul, project: str) -> None:
+    """Refuse the pending requests of a deleted project."""
+    event = Event(time.time(), "Bob", REFUSED, "The project was deleted.")
+    for each in pending(consul, project):
+        change(consul, each.id, lambda it: decide.closed(it, event) if it.state == PENDING else it)
 
 
 def _saving(consul: Consul, entry: KvEntry | None, ticket: Ticket) -> Txn:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 
+from bob.approvals import store as tickets
 from bob.clients.openstack import COMPUTE
 from bob.environments import record, resources
 from bob.keys import ENVIRONMENTS
@@ -42,6 +43,7 @@ class Remove(Step[OperationContext]):
             if project := resources.project_id(api, known):
                 deployed = purge_services(api, context, project, deadline)
                 purge(api, project, deadline, context.say, deployed)
+                tickets.refuse_orphans(context.consul, project)
             api.delete(COMPUTE, f"/flavors/{known.label}")
             api.delete(COMPUTE, f"/os-keypairs/{known.label}")
             context.records.put(ENVIRONMENTS + known.name, None)

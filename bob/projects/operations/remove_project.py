@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from http import HTTPStatus
 
+from bob.approvals import store as tickets
 from bob.clients.openstack import IDENTITY, Json
 from bob.errors import Permanent
 from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
@@ -33,7 +34,10 @@ class Purge(Step[OperationContext]):
     timeout = 600.0
 
     def probe(self, context: OperationContext) -> Probe:
-        return needed("it exists") if _project(Api(context), context.target) else DONE
+        if _project(Api(context), context.target):
+            return needed("it exists")
+        waiting = tickets.pending(context.consul, context.target)
+        return needed("it has pending requests") if waiting else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         api = Api(context)
@@ -46,6 +50,7 @@ class Purge(Step[OperationContext]):
                 context.say("deleting its buckets")
                 accounts.remove(context.records, context.target)
             purge(api, context.target, deadline, context.say, deployed)
+        tickets.refuse_orphans(context.consul, context.target)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
         """Re-enable the project with whatever is left in it."""
