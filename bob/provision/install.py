@@ -271,7 +271,7 @@ class Tree:
 
     `digest` identifies its content; `sha256` is the hash of the tar file inside the Debian archive
     `packed`. Activation marks as stale the unit `name` and the `others` that run from the same
-    directory.
+    directory. The shell command `prepare` runs in the unpacked directory before it is put in place.
     """
 
     name: str
@@ -279,6 +279,7 @@ class Tree:
     sha256: str
     packed: Path
     others: tuple[str, ...] = ()
+    prepare: str = ":"
 
     @property
     def folder(self) -> str:
@@ -302,6 +303,7 @@ class Tree:
             "t=.tree.$$; mkdir $t; dpkg-deb --fsys-tarfile - >$t/tar; "
             + verify("$t/tar", self.sha256, self.name)
             + "mkdir $t/new; tar -xf $t/tar -C $t/new --no-same-owner; "
+            f"(cd $t/new; {self.prepare}); "
             f"[ ! -e {self.folder} ] || mv {self.folder} $t/old; mv $t/new {self.folder}; rm -rf $t"
         )
 

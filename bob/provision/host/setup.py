@@ -118,7 +118,8 @@ def programs(
     """
     own = bundle.ensure(report.python, report.arch)
     others = tuple(unit for unit in units if unit != agents.BOB_UNIT)
-    return (*binaries, Tree(agents.BOB_UNIT, own.digest, own.sha256, own.packed, others))
+    prepare = bundle.compile_script(report.python)
+    return (*binaries, Tree(agents.BOB_UNIT, own.digest, own.sha256, own.packed, others, prepare))
 
 
 def send(host: Host, wanted: Iterable[install.Program], deadline: Deadline) -> None:

@@ -11,6 +11,6 @@ or another of Bob's daemons if its first arguments are `--part PACKAGE`.
 
 from __future__ import annotations
 
-from bob.toolchain.bundle.archive import Bundle, ensure
+from bob.toolchain.bundle.archive import Bundle, compile_script, ensure
 
-__all__ = ["Bundle", "ensure"]
+__all__ = ["Bundle", "compile_script", "ensure"]

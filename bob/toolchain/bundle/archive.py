@@ -6,58 +6,48 @@ Cache layout:
     <cache>/toolchain/bob/libraries-<digest>.tar  reused when only Bob's code changes
     <cache>/toolchain/bob/download-<digest>/      locked libraries that are not installed here
 
-The archive holds the sources, a launcher, and bytecode if the host has this process's Python. Its
-digest covers the files' content, not where they came from. On a node, where Bob itself runs from
-an unpacked bundle, the archive is rebuilt from that directory.
+The archive holds the sources, a launcher, and bytecode if this machine has the host's Python
+version; otherwise the host compiles it. Its digest covers the sources' content, not where they came
+from. On a node, where Bob itself runs from an unpacked bundle, the archive is rebuilt from that
+directory.
 """
 
 from __future__ import annotations
 
-import ast
 import hashlib
-import importlib.util
 import json
 import marshal
+import os
 import platform
-import re
 import shutil
-import struct
+import subprocess
 import sys
 import tarfile
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from importlib.metadata import Distribution
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 import bob
 from bob import version
 from bob.errors import Permanent
 from bob.toolchain import cache
-from bob.toolchain.bundle import content
-from bob.toolchain.bundle.content import OWN, Entry
+from bob.toolchain.bundle import bytecode, content
+from bob.toolchain.bundle.content import Entry
+from bob.toolchain.bundle.trimming import loaded, trimmed
 
 NAME = "bob"
 PACKED = "bob.deb"
 SUM = "sum"
 ORIGIN = "bundle.json"  # in the bundle's root: its digest and target platform
-RECIPE = "2"  # increment when the same files are packed differently
+RECIPE = "3"  # increment when the same files are packed differently
 KEPT_SECONDS = 7 * 86400.0
+COMPILE_SECONDS = 600.0
 END = bytes(1024)  # tar's end-of-archive marker
-UNCHECKED = (1).to_bytes(4, "little")  # PEP 552 unchecked pyc: source mtimes do not matter
-DOCUMENTED = ast.Module, ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef
-OPTIMIZE = 2  # stripping docstrings saves 2 MB of memory; must match `-OO` below
 
-# Sidecar packages that the daemons also import.
-IMPORTED = (
-    "sidecars/runtime/",
-    "sidecars/monitoring/",
-    "sidecars/compute/",
-    "sidecars/openstack/",
-    "sidecars/netns/",
-    "sidecars/k8s/",
-)
 LAUNCHER = "bob-agent"
 # -I -S: import nothing from the host but the standard library. no_debug_ranges: drops columns from
 # tracebacks and saves 10% of memory. After an in-place Debian upgrade, python3 is a newer version,
@@ -87,12 +77,6 @@ if sys.argv[1:2] == ["--part"]:
 runpy.run_module(part, run_name="__main__", alter_sys=True)
 """
 STARTERS = {LAUNCHER: START, "__main__.py": MAIN}
-# ELF layout of compiled extensions: 64-bit, little-endian (x86-64 and ARM64).
-MAGIC = b"\x7fELF\x02\x01"
-SEGMENTS = struct.Struct("<Q")  # at 0x20: offset of the program header table
-SEGMENT_SIZE = struct.Struct("<HH")  # at 0x36: its entry size and entry count
-SEGMENT = struct.Struct("<8xQ16xQ")  # one entry: the segment's file offset and size
-SECTIONS_AT, SECTION_NUMBERS_AT = 0x28, 0x3A
 
 
 @dataclass(frozen=True)
@@ -115,6 +99,41 @@ class Target:
 def here() -> Target:
     """Return the platform that this process runs on."""
     return Target("{}.{}".format(*sys.version_info[:2]), platform.machine())
+
+
+Compiler = Callable[[Mapping[str, bytes]], Mapping[str, bytes]]
+
+
+def compiler(python: str) -> Compiler | None:
+    """Return a bytecode compiler for a Python version, or None if this machine lacks that one."""
+    if python == here().python:
+        return bytecode.compiled
+    program = shutil.which(f"python{python}", path=os.defpath)  # a shim on PATH may have no target
+    return partial(_compile_with, program) if program else None
+
+
+def _compile_with(program: str, files: Mapping[str, bytes]) -> Mapping[str, bytes]:
+    modules = {place: text for place, text in files.items() if bytecode.is_module(place)}
+    try:
+        done = subprocess.run(
+            [program, "-I", "-S", "-B", bytecode.__file__, "-"],
+            input=marshal.dumps(modules, bytecode.MARSHAL_VERSION),
+            capture_output=True,
+            timeout=COMPILE_SECONDS,
+            check=False,
+        )
+    except subprocess.TimeoutExpired as error:
+        raise Permanent(f"{program} timed out compiling Bob for the hosts") from error
+    if done.returncode:
+        reason = done.stderr.decode(errors="replace").strip()[-500:]
+        raise Permanent(f"{program} cannot compile Bob for the hosts: {reason}")
+    return dict(marshal.loads(done.stdout))  # noqa: S302 - from our own child
+
+
+def compile_script(python: str) -> str:
+    """Return a host's shell command that compiles the bundle in its working directory if needed."""
+    script = "bob/toolchain/bundle/bytecode.py"
+    return f"[ -d __pycache__ ] || /usr/bin/python{python} -I -S -B {script} ."
 
 
 _lock = threading.Lock()
@@ -140,19 +159,19 @@ def _find(target: Target) -> Bundle:
         return _from_folder(home, target)
     own, libraries = list(content.own_files()), _libraries(target)
     files = [entry for each in libraries for entry in content.library_files(each, target.python)]
-    labels, native = _labels(libraries), target == here()
+    labels, compiling = _labels(libraries), compiler(target.python)
     of_libraries = content.digest_of([RECIPE, repr(target), *map(str, files), *labels])
     extras = STARTERS | dict([content.metadata(NAME, version.full())])
     digest = content.digest_of([of_libraries, *map(str, extras.values()), *map(str, own)])
 
     def make(work: Path) -> bytes:
-        part = cache.home(NAME) / f"libraries-{of_libraries}.tar"
+        part = cache.home(NAME) / f"libraries-{of_libraries}{'' if compiling else '-sources'}.tar"
         if not part.exists():
-            (work / part.name).write_bytes(members(files, labels, compiled=native))
+            (work / part.name).write_bytes(members(files, labels, compiling))
             (work / part.name).rename(part)
         origin = {"digest": digest, "python": target.python, "machine": target.machine}
         texts = {**extras, ORIGIN: json.dumps(origin).encode() + b"\n"}
-        return part.read_bytes() + members(own, texts, compiled=native) + END
+        return part.read_bytes() + members(own, texts, compiling) + END
 
     return _packed(digest, make)
 
@@ -189,8 +208,8 @@ def _from_folder(home: Path, target: Target) -> Bundle:
 
     def make(_: Path) -> bytes:
         files = (file for file in home.rglob("*") if file.is_file())
-        entries = [content.Entry(file.relative_to(home).as_posix(), file, "") for file in files]
-        return members(entries, {}, compiled=False) + END
+        texts = {file.relative_to(home).as_posix(): file.read_bytes() for file in files}
+        return members([], texts) + END  # already trimmed and compiled
 
     return _packed(origin["digest"], make)
 
@@ -218,84 +237,24 @@ def _sweep() -> None:
             shutil.rmtree(old) if old.is_dir() else old.unlink()
 
 
-def members(entries: Iterable[Entry], texts: Mapping[str, bytes], *, compiled: bool) -> bytes:
+def members(
+    entries: Iterable[Entry], texts: Mapping[str, bytes], compiling: Compiler | None = None
+) -> bytes:
     """Return reproducible tar members for these files, without the end-of-archive marker.
 
     No file is empty, so that one truncated by a power loss can be detected: an empty module gets a
-    newline, and other empty files are omitted. `compiled` adds bytecode for the running Python
-    version.
+    newline, and other empty files are omitted. `compiling` adds the modules' bytecode.
     """
     texts = {
-        entry.place: _trimmed(entry.place, loaded(entry.source.read_bytes())) for entry in entries
+        entry.place: trimmed(entry.place, loaded(entry.source.read_bytes())) for entry in entries
     } | dict(texts)
-    parts: list[bytes] = []
-    for place, text in sorted(texts.items()):
-        module = place.endswith(".py")
-        if not text and not module:
-            continue
-        text = text or b"\n"
-        parts.append(_member(place, text))
-        if module and compiled and not _of_a_task(place):
-            parts.append(_member(_cached(place), _bytecode(place, text)))
-    return b"".join(parts)
-
-
-def _of_a_task(place: str) -> bool:
-    """Whether the file is a job template, or a sidecar that is shipped but never imported."""
-    shipped = place.startswith(("jobs/", "sidecars/")) and not place.startswith(IMPORTED)
-    return shipped and place not in ("jobs/__init__.py", "sidecars/__init__.py")
-
-
-def _trimmed(place: str, content: bytes) -> bytes:
-    """Blank the inner lines of a library's docstrings, which -OO ignores. Licenses stay."""
-    if not place.endswith(".py") or place.partition("/")[0] in OWN:
-        return content
-    lines, pending = content.splitlines(keepends=True), list[ast.AST]([ast.parse(content)])
-    for each in pending:
-        if isinstance(each, ast.Module | ast.ClassDef | ast.If):
-            pending += each.body
-        if not isinstance(each, DOCUMENTED):
-            continue
-        if (text := ast.get_docstring(each, False)) and not re.search("(?i)copyright|licen", text):
-            inner = slice(each.body[0].lineno, (each.body[0].end_lineno or 1) - 1)
-            lines[inner] = [b"\n"] * len(lines[inner])
-    return b"".join(lines)
-
-
-def _cached(place: str) -> str:
-    """Return the `__pycache__` path of a module's bytecode."""
-    path = PurePosixPath(place)
-    tag = sys.implementation.cache_tag
-    return str(path.parent / "__pycache__" / f"{path.stem}.{tag}.opt-{OPTIMIZE}.pyc")
-
-
-def _bytecode(place: str, source: bytes) -> bytes:
-    code = compile(source, place, "exec", dont_inherit=True, optimize=OPTIMIZE)
-    head = importlib.util.MAGIC_NUMBER + UNCHECKED + importlib.util.source_hash(source)
-    return head + marshal.dumps(code)
+    files = {place: text or b"\n" for place, text in texts.items() if text or place.endswith(".py")}
+    if compiling:
+        files |= compiling(files)
+    return b"".join(_member(place, text) for place, text in sorted(files.items()))
 
 
 def _member(place: str, content: bytes) -> bytes:
     entry = tarfile.TarInfo(place)
     entry.size, entry.mode = len(content), 0o755 if place == LAUNCHER else 0o644
     return entry.tobuf(tarfile.USTAR_FORMAT) + content + bytes(-len(content) % tarfile.BLOCKSIZE)
-
-
-def loaded(content: bytes) -> bytes:
-    """Strip an ELF file down to what the loader reads; return other content unchanged.
-
-    This saves 10 of 50 MB. The loader reads only the segments. The symbols, debug information and
-    section table that follow them are cut off, and the header's references to the table are zeroed.
-    """
-    if not content.startswith(MAGIC):
-        return content
-    (table,) = SEGMENTS.unpack_from(content, 0x20)
-    size, count = SEGMENT_SIZE.unpack_from(content, 0x36)
-    ends = [table + size * count]
-    for number in range(count):
-        place, length = SEGMENT.unpack_from(content, table + size * number)
-        ends.append(place + length)
-    kept = bytearray(content[: max(ends)])
-    kept[SECTIONS_AT : SECTIONS_AT + 8] = bytes(8)
-    kept[SECTION_NUMBERS_AT : SECTION_NUMBERS_AT + 6] = bytes(6)
-    return bytes(kept)

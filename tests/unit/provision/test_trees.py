@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -27,7 +28,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Here:
 
 
 def make_tree(folder: Path, text: bytes) -> Tree:
-    files = archive.members([], {"bob-agent": START, "deep/text": text}, compiled=False)
+    files = archive.members([], {"bob-agent": START, "deep/text": text})
     files += archive.END
     digest = hashlib.sha256(text).hexdigest()
     packed = folder / f"{digest}.deb"
@@ -78,6 +79,14 @@ def test_what_arrives_damaged_is_not_put_in_place(here: Here, tmp_path: Path) ->
     install.send_program(here, forged, 10)  # type: ignore[arg-type]
     assert not Path(tree.folder).exists()
     assert not (tmp_path / "bin/bob-agent").exists()
+
+
+def test_a_folder_is_prepared_before_it_is_put_in_place(here: Here, tmp_path: Path) -> None:
+    tree = make_tree(tmp_path, b"one\n")
+    install.send_program(here, replace(tree, prepare="false"), 10)
+    assert not Path(tree.folder).exists()
+    install.send_program(here, replace(tree, prepare="echo two >>deep/text"), 10)
+    assert started(tmp_path) == b"one\ntwo\n"
 
 
 @pytest.mark.parametrize(("there", "taken"), [(("3.11", "3"), "3.11"), (("3",), "3")])

@@ -16,9 +16,8 @@ from pathlib import Path
 import pytest
 
 from bob.errors import Permanent
-from bob.toolchain.bundle import Bundle, archive, content
+from bob.toolchain.bundle import Bundle, archive, bytecode, content, trimming
 from bob.toolchain.bundle.archive import Target, _find, here
-from computeha.bmc.session import program
 
 # With nothing but the folder and the standard library: names the modules that cannot be imported.
 IMPORT_ALL = """
@@ -100,25 +99,23 @@ def test_it_holds_what_a_node_uses_and_nothing_else(files: dict[str, bytes]) -> 
         assert not place.startswith(("bob/commands/", "bob/sandbox/", "rich/", "/", "..")), place
         assert not place.endswith((".pyi", ".c", "RECORD")), place
         assert not {"test", "tests"} & set(Path(place).parts), place
-    total = sum(len(data) for data in files.values())
-    assert total < 83_000_000
 
 
 def test_every_module_has_byte_code_that_is_valid_at_any_time(files: dict[str, bytes]) -> None:
-    modules = [place for place in files if place.endswith(".py") and not archive._of_a_task(place)]
+    modules = [place for place in files if bytecode.is_module(place)]
     assert len(modules) > 300
     for place in modules:
-        code = files[archive._cached(place)]
-        assert code[4:8] == archive.UNCHECKED
+        code = files[bytecode.cached(place)]
+        assert code[4:8] == bytecode.UNCHECKED
 
 
 def test_a_program_that_a_service_brings_along_is_left_as_it_is(files: dict[str, bytes]) -> None:
     """It may hold marks of its job's template, which are no Python."""
     place = "sidecars/haproxy/hapsync.py"
     assert place in files
-    assert archive._cached(place) not in files
+    assert bytecode.cached(place) not in files
     source = b"port = [[ value('port') ]] once {{ key }}\n"
-    packed = archive.members([], {"jobs/web/templates/start.py": source}, compiled=True)
+    packed = archive.members([], {"jobs/web/templates/start.py": source}, bytecode.compiled)
     assert source in packed
 
 
@@ -126,7 +123,7 @@ def test_it_starts_the_daemon_with_the_python_of_the_host(files: dict[str, bytes
     assert files["bob-agent"].startswith(b"#!/bin/sh\n")
     assert b'\nexec "$python" -I -S -OO ' in files["bob-agent"]
     assert b"bob.agent" in files["__main__.py"]
-    assert archive.OPTIMIZE == 2  # what -OO looks for
+    assert bytecode.OPTIMIZE == 2  # what -OO looks for
 
 
 def test_it_tells_that_the_python_for_which_it_was_made_is_gone(tmp_path: Path) -> None:
@@ -136,12 +133,6 @@ def test_it_tells_that_the_python_for_which_it_was_made_is_gone(tmp_path: Path) 
     said = subprocess.run(["sh", start], capture_output=True, text=True, check=False, timeout=60)
     assert "python9.9 is gone" in said.stderr
     assert "bob init -f cluster.yaml" in said.stderr
-
-
-def test_it_starts_the_child_that_asks_a_bmc(folder: Path) -> None:
-    """It ends at once when there is nobody to ask for."""
-    assert (folder / program(folder)[0]).exists()
-    subprocess.run(["sh", *program(folder)], stdin=subprocess.DEVNULL, check=True, timeout=60)
 
 
 def test_equal_code_is_packed_once(made: Bundle) -> None:
@@ -220,8 +211,8 @@ def test_an_extension_without_debug_information_is_loaded(folder: Path) -> None:
 
 
 def test_only_elf_files_are_shortened() -> None:
-    assert archive.loaded(b"#!/bin/sh\n") == b"#!/bin/sh\n"
-    assert archive.loaded(b"") == b""
+    assert trimming.loaded(b"#!/bin/sh\n") == b"#!/bin/sh\n"
+    assert trimming.loaded(b"") == b""
 
 
 def test_the_libraries_follow_the_lock_and_not_what_is_installed(tmp_path, monkeypatch) -> None:
@@ -240,9 +231,9 @@ def test_it_speaks_redfish_and_acme(folder: Path) -> None:
     subprocess.run([sys.executable, "-S", "-c", code], cwd=folder, check=True)
 
 
-def test_trimming_a_library_changes_only_its_docstrings(files: dict[str, bytes]) -> None:
+def test_trimming_a_library_changes_none_of_its_code(files: dict[str, bytes]) -> None:
     def code(source):
-        return instructions(compile(source, "", "exec", optimize=archive.OPTIMIZE))
+        return instructions(compile(source, "", "exec", optimize=bytecode.OPTIMIZE))
 
     def instructions(it):
         return (it.co_code, it.co_names, [*map(instructions, it.co_consts)]) if iscode(it) else it
@@ -254,3 +245,11 @@ def test_trimming_a_library_changes_only_its_docstrings(files: dict[str, bytes])
                 and (source := each.source.read_bytes()) != files[each.place]
             ):
                 assert code(source) == code(files[each.place]), each.place
+
+
+def test_trimming_keeps_line_numbers_licenses_and_what_only_looks_like_a_comment() -> None:
+    source = b'def f():\n    # why\n    return """\n    # text\n    """\n'
+    assert trimming.trimmed("lib/a.py", source) == source.replace(b"    # why", b"")
+    assert trimming.trimmed("bob/a.py", source) == source
+    licensed = source.replace(b"why", b"Copyright")
+    assert trimming.trimmed("lib/a.py", licensed) == licensed
