@@ -4,11 +4,11 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 
 BIN := .venv/bin
-# Debian's Python, as on the hosts. A locally compiled one usually lacks its optimizations.
-PYTHON ?= /usr/bin/python3
+# The workstation's Python. The sandbox's hosts run Debian's.
+PYTHON ?= python3
 APT_RUN := ca-certificates curl gcc libc6-dev qemu-utils util-linux
 APT_TEST := awscli busybox-static bzip2 chromium chromium-driver ethtool fonts-inter gdisk haproxy influxdb iputils-ping keepalived libvirt-clients mtools \
-  netcat-openbsd openssh-server openvswitch-switch ovmf pebble python3-libnbd qemu-system-x86 rclone redis-tools restic \
+  netcat-openbsd openssh-server openvswitch-switch ovmf pebble python3-libnbd python3-venv qemu-system-x86 rclone redis-tools restic \
   samba-ad-dc samba-ad-provision samba-dsdb-modules slapd sshfs systemd-boot-efi \
   wireguard-go wireguard-tools wrk xorriso xz-utils zstd
 

@@ -16,7 +16,7 @@ from bob import version
 from bob.toolchain.bundle import content
 
 PROJECT = Path(__file__).resolve().parents[1]
-PYTHONS = ("3.11", "3.12", "3.13")  # Debian 12, Ubuntu 24.04, Debian 13
+PYTHONS = ("3.11", "3.12", "3.13", "3.14", "3.15")  # from Debian 12's to the latest
 HOME = "usr/lib/bob"
 CONTROL = """\
 Package: bob
@@ -25,7 +25,7 @@ Architecture: {architecture}
 Maintainer: The authors of Bob
 Section: admin
 Priority: optional
-Depends: python3 (>= 3.11), python3 (<< 3.14), openssh-client
+Depends: python3 (>= 3.11), python3 (<< 3.16), openssh-client
 Recommends: qemu-utils
 Suggests: sshfs
 Installed-Size: {kilobytes}

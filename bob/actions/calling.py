@@ -16,6 +16,7 @@ from bob.backups.processes import Command, Runner
 from bob.backups.steps import install
 from bob.errors import BobError, Permanent, Temporary
 from bob.keys import ACTION_INPUTS
+from bob.machine import memory_files
 from bob.operations.kind import Kind
 from bob.operations.once import Once, note, recall
 from bob.operations.record import Request
@@ -105,7 +106,7 @@ class RunWorker(Once):
 
 def _call(context: OperationContext, given: dict[str, Any], deadline: Deadline) -> None:
     with (
-        os.fdopen(os.memfd_create("input"), "w+b") as source,
+        os.fdopen(memory_files.create("input"), "w+b") as source,
         tempfile.TemporaryFile() as log,
         tempfile.TemporaryDirectory() as home,
     ):

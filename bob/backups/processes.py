@@ -151,16 +151,24 @@ class Runner:
                     stream.close()
 
     def _finish(self, child: _Child, seconds: float) -> None:
-        if child.process.poll() is None:
-            with os.fdopen(os.pidfd_open(child.process.pid), "rb") as end:
-                self._ready(child, end, select.POLLIN, seconds)
-        if code := child.process.wait():
+        def exited() -> bool:
+            with suppress(subprocess.TimeoutExpired):
+                child.process.wait(TICK_SECONDS)
+            return child.process.returncode is not None
+
+        self._until(child, exited, seconds)
+        if code := child.process.returncode:
             raise child.failure(f"it exited with status {code}")
 
     def _ready(self, child: _Child, stream: IO[bytes], event: int, seconds: float) -> None:
-        poll, limit = select.poll(), Deadline(seconds, self.clock)
+        poll = select.poll()
         poll.register(stream, event)
-        while not poll.poll(TICK_SECONDS * 1000):
+        self._until(child, lambda: poll.poll(TICK_SECONDS * 1000), seconds)
+
+    def _until(self, child: _Child, done: Callable[[], object], seconds: float) -> None:
+        """Repeat `done`, which blocks for one tick, until it is true."""
+        limit = Deadline(seconds, self.clock)
+        while not done():
             self.clock.sleep(0)
             if limit.passed():
                 raise child.command.explain(f"timed out after {seconds:.0f} s")

@@ -90,9 +90,10 @@ def _kind_commands() -> TyperGroup:
 def _injector(fault: type[Fault]) -> Any:
     """Build a command function whose parameters are the fault's fields plus `--name`."""
 
-    def inject(name: str, **arguments: Any) -> None:
+    def inject(**arguments: Any) -> None:
         from bob.sandbox.faults import actions, registry
 
+        name = arguments.pop("name")  # Typer would prefer a parameter's own annotation
         record = actions.inject(_load(name), registry.make(fault.kind, arguments))
         if record is None:
             console.err.print("Done; this fault leaves nothing to clear.")

@@ -112,7 +112,7 @@ def _reader(kind: Any, file: bool) -> Reader:
 def _fields(kind: Any) -> Reader:
     hints = get_type_hints(kind)
     parts = [(one.name, _reader(hints[one.name], False)) for one in fields(kind)]
-    later = {
+    later: dict[str, object] = {
         one.name: {} if one.default is MISSING else one.default
         for one in fields(kind)
         if ADDED in one.metadata

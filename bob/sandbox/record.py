@@ -123,8 +123,8 @@ def read(path: Path) -> Sandbox | None:
         return None
     layout = Layout(record["name"], record["slot"], record["nodes"], path.parent.parent)
     chosen = {one.name: record[one.name] for one in fields(Equipment) if one.name in record}
-    lists = {name: tuple(chosen.get(name, ())) for name in ("layers", "shared")}
-    equipment = Equipment(**chosen | lists)
+    chosen.update({name: tuple(chosen.get(name, ())) for name in ("layers", "shared")})
+    equipment = Equipment(**chosen)
     return Sandbox(layout, Hierarchies.from_json(record["cgroups"]), equipment)
 
 

@@ -32,7 +32,7 @@ class NodeContext(Context):
     def on_server(cls, records: ClusterRecords) -> NodeContext:
         """Build a context from `records`, which must have the robot's permissions."""
         servers = (name for name, spec in records.nodes().items() if spec.role == SERVER)
-        known = vars(Context.of(records.cluster(), servers)) | CA_FILES
+        known: dict[str, Any] = vars(Context.of(records.cluster(), servers)) | CA_FILES
         return cls(**known, credentials=Tokens.of(records.secrets()))
 
     @classmethod

@@ -105,7 +105,7 @@ def _sealed(key: Fernet, session: Session, link: str = "") -> str:
 def _opened(key: Fernet, text: str, seconds: int | None) -> tuple[Session, str] | None:
     try:
         link, expires, ident, csrf, name, role, project, token, *rest = json.loads(
-            key.decrypt(f"{text}==", seconds)
+            key.decrypt(text + "=" * (-len(text) % 4), seconds)
         )
     except (InvalidToken, ValueError):
         return None

@@ -14,22 +14,16 @@ Figures are printed next to their goals: the ratio of ours to the peer's. --host
 from __future__ import annotations
 
 import argparse
-import hashlib
 import json
 import math
 import os
-import platform
 import statistics
 import subprocess
-import sys
 import time
 from collections.abc import Mapping
 from pathlib import Path
-from typing import IO, Any
+from typing import Any
 
-from bob import paths
-from bob.machine.caching import build_once
-from bob.machine.programs import run
 from bob.provision.consul_config import FAST_GOSSIP_NODES, gossip
 from computeha import serving
 from computeha.config import Patience, Rules, matrix
@@ -38,6 +32,7 @@ from computeha.leader.evaluate import Memory, evaluate
 from computeha.leader.network_state import POLL_SECONDS, Heard, ObservedSighting, hear, see
 from computeha.leader.situation import Snapshot
 from computeha.model import Isolation, Lease, Member, Own, Phase, Sighting, Stage, Times
+from tests import debian_python
 from tests.bench.ha_decision import HOSTS, NETWORKS, OBSERVERS
 
 HERE = Path(__file__).parent
@@ -74,9 +69,9 @@ def ask_peer(before: Members, after: Members) -> dict[str, Any]:
     """What `ha_peer_look` writes."""
     told = {"rounds": ROUNDS, "before": as_consul(before), "after": as_consul(after)}
     done = subprocess.run(
-        [sys.executable, "-SP", LOOK],  # without our own packages
+        [debian_python.PYTHON, "-SP", LOOK],  # without our own packages
         input=json.dumps(told),
-        env=os.environ | {"PYTHONPATH": str(environment())},
+        env=os.environ | {"PYTHONPATH": str(debian_python.libraries(REQUIREMENTS))},
         stdout=subprocess.PIPE,
         text=True,
         timeout=PEER_SECONDS,
@@ -86,21 +81,6 @@ def ask_peer(before: Members, after: Members) -> dict[str, Any]:
     if found["reported"] != [LOST]:
         raise SystemExit(f"the peer reported {found['reported']} instead of {LOST}")
     return found
-
-
-def environment() -> Path:
-    """The folder with the peer's packages; other versions, or another Python, get another one."""
-
-    def install(folder: Path, lock: IO[str]) -> None:
-        run(
-            sys.executable, "-m", "pip", "install", "--quiet", "--no-input", "--no-deps",
-            "--only-binary=:all:", "--require-hashes", "--requirement", str(REQUIREMENTS),
-            "--target", str(folder), keep_open=[lock.fileno()],
-        )  # fmt: skip
-
-    python = f"{sys.implementation.cache_tag} {platform.machine()}"
-    key = hashlib.sha256((python + REQUIREMENTS.read_text()).encode()).hexdigest()[:16]
-    return build_once(paths.cache_dir() / "masakari" / key, install, print)
 
 
 def as_consul(members: Members) -> dict[str, list[dict[str, object]]]:

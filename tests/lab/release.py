@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import re
 import shutil
 import subprocess
 import sys
 import zipfile
 from dataclasses import dataclass
-from importlib.metadata import distributions
 from pathlib import Path
 
 import pytest
@@ -19,10 +17,10 @@ from bob.images import store
 from bob.paths import cache_dir
 from bob.toolchain import ensure_for_sandbox
 from bob.toolchain.tools import SANDBOX_CONSUL
+from tests import debian_python
 from tests.lab.harness import Lab
 
 ROOT = Path(__file__).parents[2]
-PIN = re.compile(r"^([a-z0-9-]+)==\S+(?: \\\n +--hash=\S+)+", re.MULTILINE)
 COMMIT = "3098bedeea48172a97a43c1ffcbf862b040f10e1"
 ZED_COMMIT = "a7111265561193e1cb535488663dca82ee3e1432"  # the first release with a cloud
 LAST_COMMIT = "3fca52aaf2eb45bb6fa5292e0745d62060709b83"  # Epoxy, monitoring and VM backups
@@ -30,7 +28,7 @@ LAST_COMMIT = "3fca52aaf2eb45bb6fa5292e0745d62060709b83"  # Epoxy, monitoring an
 
 @dataclass(frozen=True)
 class Released(Lab):
-    """An operator who has the release before; its libraries are those of today's."""
+    """An operator who has the release before, with its own libraries, on Debian's Python."""
 
     packages: Path
 
@@ -38,8 +36,12 @@ class Released(Lab):
     def environment(self) -> dict[str, str]:
         """Without the folder that the tests run in, which holds today's packages, and without
         today's images."""
-        own = {"PYTHONPATH": str(self.packages), "PYTHONSAFEPATH": "1"}
+        path = f"{self.packages}:{self.packages.with_name('libraries')}"
+        own = {"PYTHONPATH": path, "PYTHONSAFEPATH": "1"}
         return super().environment | own | {"BOB_CACHE": str(self.packages.with_name("cache"))}
+
+    def command(self, *words: str) -> list[str]:
+        return [debian_python.PYTHON, "-m", "bob", *words]
 
     @property
     def inventory(self) -> Path:
@@ -74,7 +76,7 @@ def unpacked(folder: Path, commit: str = COMMIT) -> Path:
     (wheel,) = (source / "dist").glob("*.whl")
     with zipfile.ZipFile(wheel) as archive:
         archive.extractall(packages)
-    _add_libraries(source / "requirements.lock", packages)
+    (folder / "libraries").symlink_to(debian_python.libraries(source / "requirements.lock"))
     return packages
 
 
@@ -108,18 +110,6 @@ def _adapt_toolchain(source: Path) -> None:
     for name, old, new in edits:
         (file,) = (each for each in (source / "bob").rglob(name) if old in each.read_text())
         file.write_text(file.read_text().replace(old, new))
-
-
-def _add_libraries(lock: Path, packages: Path) -> None:
-    """Put what today's Bob does without beside the packages."""
-    pins = {found[1]: found[0] for found in PIN.finditer(lock.read_text())}
-    here = {re.sub(r"[-_.]+", "-", one.name).lower() for one in distributions()}
-    if absent := [pin for name, pin in pins.items() if name not in here]:
-        wanted = packages.with_name("absent.txt")
-        wanted.write_text("\n".join(absent) + "\n")
-        install = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps"]
-        install += ["--require-hashes", "--target", packages, "--requirement", wanted]
-        subprocess.run(install, check=True, timeout=300)
 
 
 def share_layers(release: Released) -> None:

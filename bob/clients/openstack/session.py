@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 from bob.clients.connection import Stream
 from bob.clients.http import Answer, Http, Refused
 from bob.errors import Permanent
+from bob.machine import memory_files
 from bob.waiting import Deadline
 
 TOKEN_HEADER = "X-Subject-Token"  # noqa: S105 (its name, not a token)
@@ -89,7 +90,7 @@ class ServiceClient:
         self._refused = float("-inf")
         self._authority: Path | None = None
         if login.ca:  # a memfd cannot be deleted, and disappears with the process
-            self._memory = os.fdopen(os.memfd_create("authority"), "w")
+            self._memory = os.fdopen(memory_files.create("authority"), "w")
             self._memory.write(login.ca)
             self._memory.flush()
             self._authority = Path(f"/proc/self/fd/{self._memory.fileno()}")

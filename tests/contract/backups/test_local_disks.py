@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-import sys
 from contextlib import contextmanager
 
 import pytest
@@ -10,6 +9,7 @@ import pytest
 from bob.backups import nbd_diffs
 from bob.backups.diffs import END, HEADER, record
 from tests.contract.backups.disks import trimmed, written
+from tests.debian_python import PYTHON
 from tests.disks import sh
 from tests.sftp import await_port
 
@@ -33,7 +33,7 @@ def served(file):
 
 
 def transfer(action, data=b"", key=KEY):
-    argv = sys.executable, "-m", nbd_diffs.__name__, action, ADDRESS
+    argv = PYTHON, "-m", nbd_diffs.__name__, action, ADDRESS
     environment = os.environ | {nbd_diffs.KEY: key}
     return subprocess.run(argv, input=data, env=environment, capture_output=True, timeout=120)
 

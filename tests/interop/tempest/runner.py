@@ -6,13 +6,13 @@ import configparser
 import hashlib
 import os
 import subprocess
-import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from bob.toolchain import cache
+from tests.debian_python import PYTHON
 from tests.interop.tempest.report import untagged
 
 HERE = Path(__file__).parent
@@ -32,7 +32,7 @@ class Tempest:
     def install(cls, output: Path) -> Tempest:
         venv = cache.home("tempest") / hashlib.sha256(LOCK.read_bytes()).hexdigest()[:16]
         if not (venv / ".ready").exists():
-            subprocess.run([sys.executable, "-m", "venv", "--clear", venv], check=True)
+            subprocess.run([PYTHON, "-m", "venv", "--clear", venv], check=True)
             pip = [venv / "bin/pip", "install", "--quiet", "--no-deps", "--require-hashes"]
             subprocess.run([*pip, "-r", LOCK], check=True, timeout=INSTALL_SECONDS)
             (venv / ".ready").touch()

@@ -112,7 +112,8 @@ def _hypervisor(say: Say) -> Path:
             shutil.copy(HOST / name, layer / "etc/libvirt")
         library = layer / "usr/local/lib/sharedfs.so"
         library.parent.mkdir(parents=True, exist_ok=True)
-        run("gcc", "-shared", "-fPIC", "-O2", "-o", str(library), str(HOST / "sharedfs.c"), "-ldl")
+        options = "-std=c2x", "-shared", "-fPIC", "-O2"  # C23, as Debian 12's GCC spells it
+        run("gcc", *options, "-o", str(library), str(HOST / "sharedfs.c"), "-ldl")
 
     return _layer("hypervisor", [HYPERVISOR, MASKED, LIBVIRTD, _texts(HOST)], make, say)
 

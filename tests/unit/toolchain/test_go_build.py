@@ -82,7 +82,7 @@ def test_a_build_ignores_what_would_change_its_result(
     monkeypatch.setenv("GOROOT", "/elsewhere")
     monkeypatch.setenv("GOFLAGS", "-mod=mod")
     monkeypatch.setenv("GOPROXY", "off")
-    machine.script("go", machine.compiler("1.26.8", "1.14.11"))
+    machine.script("go", machine.compiler("1.27.5", "1.14.11"))
 
     tool = build("consul", recorder).consul
 
@@ -103,7 +103,7 @@ def test_a_build_ignores_what_would_change_its_result(
 
 
 def test_committed_modules_are_not_touched(machine: Machine, recorder: Recorder) -> None:
-    machine.script("go", machine.compiler("1.26.8", "0.42.1"))
+    machine.script("go", machine.compiler("1.27.5", "0.42.1"))
     spec = TOOLS["consul-template"]
     before = spec.module.recipe
     build("consul-template", recorder)
@@ -113,7 +113,7 @@ def test_committed_modules_are_not_touched(machine: Machine, recorder: Recorder)
 def test_failed_build_installs_nothing_and_shows_the_compiler(
     machine: Machine, recorder: Recorder, home: Path
 ) -> None:
-    machine.script("go", machine.compiler("1.26.8", "1.14.11", fails=True))
+    machine.script("go", machine.compiler("1.27.5", "1.14.11", fails=True))
     with pytest.raises(Permanent, match=r"b\.go:1:1: broken") as caught:
         build("consul", recorder)
     assert "4 GB" in caught.value.cure
@@ -121,7 +121,7 @@ def test_failed_build_installs_nothing_and_shows_the_compiler(
 
 
 def test_build_of_another_version_is_refused(machine: Machine, recorder: Recorder) -> None:
-    machine.script("go", machine.compiler("1.26.8", "1.22.2"))
+    machine.script("go", machine.compiler("1.27.5", "1.22.2"))
     with pytest.raises(
         Permanent, match=r"the build of consul 1\.14\.11 reports the version 1\.22\.2"
     ):
@@ -144,7 +144,7 @@ def test_missing_go_that_cannot_be_installed_is_named(machine: Machine, recorder
 def test_old_go_is_passed_over_for_a_pinned_one(machine: Machine, recorder: Recorder) -> None:
     """The stand-in for pip does what pip does with the wheel: it fills the --target folder."""
     machine.script("go", machine.compiler("1.19.7", "0.0.1"))
-    compiler = machine.script("new-go", machine.compiler("1.26.6", "1.14.11"))
+    compiler = machine.script("new-go", machine.compiler("1.27.5", "1.14.11"))
     arguments = machine.folder / "pip-arguments"
     machine.script(
         "python",

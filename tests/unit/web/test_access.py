@@ -135,4 +135,5 @@ def test_renewals_end_at_a_limit_and_with_a_logout(place, monkeypatch):
 
 
 def test_an_operators_link_has_only_the_fields_that_older_consoles_read():
-    assert len(json.loads(sessions.Seal(TOKENS)._links.decrypt(f"{link()}=="))) == 8
+    code = link()
+    assert len(json.loads(sessions.Seal(TOKENS)._links.decrypt(code + "=" * (-len(code) % 4)))) == 8

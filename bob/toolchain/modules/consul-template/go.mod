@@ -1,6 +1,6 @@
 module bob.invalid/tools/consul-template
 
-go 1.26.4
+go 1.27.0
 
 require github.com/hashicorp/consul-template v0.42.1
 
