@@ -27,7 +27,7 @@ def snapshot_fault(archive: BinaryIO, digest: str = "") -> str:
     found_sums: dict[str, str] = {}
     told = ""
     try:
-        with gzip.GzipFile(fileobj=archive) as content:
+        with gzip.GzipFile(fileobj=archive, mode="rb") as content:
             with tarfile.open(fileobj=content, mode="r|") as members:
                 for member in members:
                     part = members.extractfile(member)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import subprocess
-import sys
 import tempfile
 import uuid
 from dataclasses import replace
@@ -21,7 +20,7 @@ from bob.backups.restic import Damaged, TargetFault
 from bob.backups.store import Store
 from bob.backups.target import Target
 from bob.operations.record import new_id
-from tests import FULL
+from tests import FULL, debian_python
 from tests.contract.backups import model
 from tests.contract.backups.disks import (
     change,
@@ -123,9 +122,10 @@ with restic.opened(target.Target(url=url, key="key"), runner := processes.Runner
 def test_the_last_releases_backups_are_restored_and_continued(store, rbd, disk, tmp_path_factory):
     source, states = tmp_path_factory.mktemp("release"), []
     sh(source, f"git -C {ROOT} archive {LAST_COMMIT} | tar -x")
+    libraries = {"PYTHONPATH": str(debian_python.libraries(source / "requirements.lock"))}
     for offset in (20, 21):
-        argv = sys.executable, "-c", RELEASED, store.repository.target.url, disk, new_id()
-        subprocess.run(argv, cwd=source, env=rbd.environment | {"PYTHONPATH": ""}, check=True)
+        argv = debian_python.PYTHON, "-c", RELEASED, store.repository.target.url, disk, new_id()
+        subprocess.run(argv, cwd=source, env=rbd.environment | libraries, check=True)
         states.append(digest(rbd, disk))
         change(rbd, disk, written(offset * MB, 4096))
 

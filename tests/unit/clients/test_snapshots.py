@@ -110,3 +110,9 @@ def test_a_raft_that_rests_since_its_servers_changed_is_written_to() -> None:
     sink = io.BytesIO()
     Operator(cast(Http, Resting(WHOLE))).save_snapshot(sink)
     assert sink.getvalue() == WHOLE
+
+
+def test_a_file_that_is_open_for_writing_too_is_read(tmp_path) -> None:
+    with (tmp_path / "snapshot").open("w+b") as file:
+        file.write(WHOLE)
+        assert not snapshot_fault(file, digest(WHOLE))
