@@ -142,9 +142,7 @@ class Console(Browser):
 
     def script_errors(self):
         """Also violations of the content security policy; not failed requests, or noVNC's own."""
-        others = re.compile(
-            r"/nova-console/|htmx:(afterRequest|send|timeout)|Status Error Code 50[234]"
-        )
+        others = re.compile(r"/nova-console/|htmx:error: (Failed to fetch|network error|timeout)")
         logged = (each for each in self.errors() if each["source"] != "network")
         return [each["message"] for each in logged if not others.search(each["message"])]
 

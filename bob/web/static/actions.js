@@ -78,10 +78,12 @@ function follow(task) {
 }
 
 on("click", "[data-form]", async (button) => {
-  $("#dialog").replaceChildren(element("p", {}, "Loading…"));
+  const loading = element("p", {}, "Loading…");
+  $("#dialog").replaceChildren(loading);
   dialog.showModal();
-  const failed = () => $("#dialog").replaceChildren(notice("bad", "The server did not respond."));
-  await htmx.ajax("GET", button.dataset.form, { source: "#dialog", target: "#dialog" }).catch(failed);
+  // The placeholder is the target, so that a late response cannot land in another dialog.
+  await htmx.ajax("GET", button.dataset.form, { source: loading, target: loading, swap: "outerHTML" });
+  if (loading.isConnected) return loading.replaceWith(notice("bad", "The server did not respond."));
   const form = $("form", dialog);
   if (!form) return;
   if (form.elements.key) form.elements.key.value = localStorage[document.body.dataset.key] ?? "";

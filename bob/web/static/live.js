@@ -7,26 +7,25 @@ const live = {
   versions: new WeakMap(), handover: document.body.dataset.handover, heard: Date.now(), asked: 0, moving: false,
 };
 
-// Graphs, the console and what the user is typing or has unfolded survive an update.
-Idiomorph.defaults.callbacks.beforeNodeMorphed = (old) => !old.dataset?.keep;
-Idiomorph.defaults.callbacks.beforeAttributeUpdated = (name) => name !== "open";
-
-on("htmx:configRequest", "[data-live]", (target, event) => {
+on("htmx:before:request", "[data-live]", (target, event) => {
   if (event.target !== target) return;
   if (document.hidden) return event.preventDefault();
-  event.detail.headers["X-Version"] = live.versions.get(target) ?? "";
-  event.detail.headers["X-Wait"] = "true";
-  event.detail.path = target.dataset.live || location.pathname + location.search;
+  const { request } = event.detail.ctx;
+  request.headers["X-Version"] = live.versions.get(target) ?? "";
+  request.headers["X-Wait"] = "true";
+  request.action = target.dataset.live || location.pathname + location.search;
   live.asked ||= Date.now();
 });
 
-on("htmx:beforeOnLoad", "[data-live]", (target, { detail: { xhr, elt } }) => {
-  const version = xhr.getResponseHeader("X-Version");
-  if (elt !== target || !version) return;
-  live.versions.set(target, version);
-  Object.assign(live, { handover: xhr.getResponseHeader("X-Handover"), heard: Date.now(), asked: 0 });
+on("htmx:after:request", "[data-live]", (target, { detail: { ctx } }) => {
+  if (ctx.sourceElement !== target) return;
+  const { status, headers } = ctx.response;
+  if (status >= 400) ctx.swap = "none";
+  if (!headers.has("X-Version")) return;
+  live.versions.set(target, headers.get("X-Version"));
+  Object.assign(live, { handover: headers.get("X-Handover"), heard: Date.now(), asked: 0 });
   $("#offline").hidden = true;
-  $("#server")?.replaceChildren(xhr.getResponseHeader("X-Server"));
+  $("#server")?.replaceChildren(headers.get("X-Server"));
 });
 
 on("input", "form[data-filter]", (form) => {

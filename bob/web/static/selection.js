@@ -23,4 +23,4 @@ on("change", "[data-pick], #pick-all", (changed) => {
   }
   showSelection();
 });
-document.addEventListener("htmx:afterSwap", showSelection);
+document.addEventListener("htmx:after:swap", showSelection);

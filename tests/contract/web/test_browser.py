@@ -56,3 +56,31 @@ def test_a_login_goes_on_only_to_a_page_of_its_role(tmp_path):
         for role, page in ((Role.ADMIN, "hosts"), (Role.WALL, "wall")):
             browser.log_in(f"{url}/login?next=/hosts#{link(role)}")
             assert browser.driver.current_url == f"{url}/{page}"
+
+
+def test_an_update_keeps_the_users_choices_and_a_dialog_says_why_it_has_no_form(tmp_path):
+    fleet = Fleet(4, 3)
+    with ExitStack() as server:
+        url, _ = server.enter_context(serving(fleet, tmp_path))
+        with browsing(tmp_path / "profile", [url]) as browser:
+            browser.log_in(f"{url}/login#{link()}")
+            browser.go("vms")
+            browser.click(CSS, "[data-pick]")
+            fleet.openstack.down = True
+            browser.click(CSS, "#gaps summary")
+            fleet.seen = after(fleet.seen, parse("n2", fleet.seen))
+            browser.visible(By.XPATH, "//tr[.//a='vm1'][contains(., 'down')]")
+            browser.visible(CSS, "#gaps details[open]")
+            browser.visible(CSS, "[data-pick]:checked")
+            browser.tells("1 selected")
+
+            browser.go("hosts/n2")
+            button = browser.visible(CSS, "[data-form]")
+            ask = "arguments[0].dataset.form = '/nonesuch'; arguments[0].click()"
+            browser.driver.execute_script(ask, button)
+            browser.visible(By.XPATH, "//dialog//h1")
+            browser.click(CSS, "dialog > footer button")
+            server.close()
+            button.click()
+            browser.tells("The server did not respond.")
+            assert browser.script_errors() == []
