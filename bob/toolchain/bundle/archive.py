@@ -16,11 +16,9 @@ from __future__ import annotations
 
 import hashlib
 import json
-import marshal
 import os
 import platform
 import shutil
-import subprocess
 import sys
 import tarfile
 import threading
@@ -30,10 +28,12 @@ from dataclasses import dataclass
 from functools import partial
 from importlib.metadata import Distribution
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import bob
 from bob import version
 from bob.errors import Permanent
+from bob.machine.programs import run
 from bob.toolchain import cache
 from bob.toolchain.bundle import bytecode, content
 from bob.toolchain.bundle.content import Entry
@@ -101,33 +101,22 @@ def here() -> Target:
     return Target("{}.{}".format(*sys.version_info[:2]), platform.machine())
 
 
-Compiler = Callable[[Mapping[str, bytes]], Mapping[str, bytes]]
-
-
-def compiler(python: str) -> Compiler | None:
-    """Return a bytecode compiler for a Python version, or None if this machine lacks that one."""
+def _interpreter(python: str) -> str:
+    """Return this machine's interpreter of a Python version, or "" if it has none."""
     if python == here().python:
-        return bytecode.compiled
-    program = shutil.which(f"python{python}", path=os.defpath)  # a shim on PATH may have no target
-    return partial(_compile_with, program) if program else None
+        return sys.executable
+    return shutil.which(f"python{python}", path=os.defpath) or ""  # a shim may have no target
 
 
-def _compile_with(program: str, files: Mapping[str, bytes]) -> Mapping[str, bytes]:
-    modules = {place: text for place, text in files.items() if bytecode.is_module(place)}
-    try:
-        done = subprocess.run(
-            [program, "-I", "-S", "-B", bytecode.__file__, "-"],
-            input=marshal.dumps(modules, bytecode.MARSHAL_VERSION),
-            capture_output=True,
-            timeout=COMPILE_SECONDS,
-            check=False,
-        )
-    except subprocess.TimeoutExpired as error:
-        raise Permanent(f"{program} timed out compiling Bob for the hosts") from error
-    if done.returncode:
-        reason = done.stderr.decode(errors="replace").strip()[-500:]
-        raise Permanent(f"{program} cannot compile Bob for the hosts: {reason}")
-    return dict(marshal.loads(done.stdout))  # noqa: S302 - from our own child
+def _bytecode(files: Mapping[str, bytes], interpreter: str) -> dict[str, bytes]:
+    """Return the bytecode of the modules among `files`, by its path in the bundle."""
+    with TemporaryDirectory() as work:
+        top = Path(work)
+        for place in filter(bytecode.is_module, files):
+            (top / place).parent.mkdir(parents=True, exist_ok=True)
+            (top / place).write_bytes(files[place])
+        run(interpreter, "-I", "-S", "-B", bytecode.__file__, work, seconds=COMPILE_SECONDS)
+        return {file.relative_to(top).as_posix(): file.read_bytes() for file in top.rglob("*.pyc")}
 
 
 def compile_script(python: str) -> str:
@@ -159,19 +148,20 @@ def _find(target: Target) -> Bundle:
         return _from_folder(home, target)
     own, libraries = list(content.own_files()), _libraries(target)
     files = [entry for each in libraries for entry in content.library_files(each, target.python)]
-    labels, compiling = _labels(libraries), compiler(target.python)
+    labels, interpreter = _labels(libraries), _interpreter(target.python)
     of_libraries = content.digest_of([RECIPE, repr(target), *map(str, files), *labels])
     extras = STARTERS | dict([content.metadata(NAME, version.full())])
     digest = content.digest_of([of_libraries, *map(str, extras.values()), *map(str, own)])
 
     def make(work: Path) -> bytes:
-        part = cache.home(NAME) / f"libraries-{of_libraries}{'' if compiling else '-sources'}.tar"
+        pack = partial(members, compiled=bool(interpreter), interpreter=interpreter)
+        part = cache.home(NAME) / f"libraries-{of_libraries}{'' if interpreter else '-sources'}.tar"
         if not part.exists():
-            (work / part.name).write_bytes(members(files, labels, compiling))
+            (work / part.name).write_bytes(pack(files, labels))
             (work / part.name).rename(part)
         origin = {"digest": digest, "python": target.python, "machine": target.machine}
         texts = {**extras, ORIGIN: json.dumps(origin).encode() + b"\n"}
-        return part.read_bytes() + members(own, texts, compiling) + END
+        return part.read_bytes() + pack(own, texts) + END
 
     return _packed(digest, make)
 
@@ -209,7 +199,7 @@ def _from_folder(home: Path, target: Target) -> Bundle:
     def make(_: Path) -> bytes:
         files = (file for file in home.rglob("*") if file.is_file())
         texts = {file.relative_to(home).as_posix(): file.read_bytes() for file in files}
-        return members([], texts) + END  # already trimmed and compiled
+        return members([], texts, compiled=False) + END  # already trimmed and compiled
 
     return _packed(origin["digest"], make)
 
@@ -238,19 +228,23 @@ def _sweep() -> None:
 
 
 def members(
-    entries: Iterable[Entry], texts: Mapping[str, bytes], compiling: Compiler | None = None
+    entries: Iterable[Entry],
+    texts: Mapping[str, bytes],
+    *,
+    compiled: bool,
+    interpreter: str = sys.executable,
 ) -> bytes:
     """Return reproducible tar members for these files, without the end-of-archive marker.
 
     No file is empty, so that one truncated by a power loss can be detected: an empty module gets a
-    newline, and other empty files are omitted. `compiling` adds the modules' bytecode.
+    newline, and other empty files are omitted. `compiled` adds bytecode for `interpreter`.
     """
     texts = {
         entry.place: trimmed(entry.place, loaded(entry.source.read_bytes())) for entry in entries
     } | dict(texts)
     files = {place: text or b"\n" for place, text in texts.items() if text or place.endswith(".py")}
-    if compiling:
-        files |= compiling(files)
+    if compiled:
+        files |= _bytecode(files, interpreter)
     return b"".join(_member(place, text) for place, text in sorted(files.items()))
 
 

@@ -28,7 +28,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Here:
 
 
 def make_tree(folder: Path, text: bytes) -> Tree:
-    files = archive.members([], {"bob-agent": START, "deep/text": text})
+    files = archive.members([], {"bob-agent": START, "deep/text": text}, compiled=False)
     files += archive.END
     digest = hashlib.sha256(text).hexdigest()
     packed = folder / f"{digest}.deb"

@@ -115,7 +115,7 @@ def test_a_program_that_a_service_brings_along_is_left_as_it_is(files: dict[str,
     assert place in files
     assert bytecode.cached(place) not in files
     source = b"port = [[ value('port') ]] once {{ key }}\n"
-    packed = archive.members([], {"jobs/web/templates/start.py": source}, bytecode.compiled)
+    packed = archive.members([], {"jobs/web/templates/start.py": source}, compiled=True)
     assert source in packed
 
 
