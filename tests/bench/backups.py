@@ -244,9 +244,9 @@ def disk(rbd):
 
 
 def main():
-    with TemporaryDirectory() as home, running_ceph(Path(home), "127.44.0.3") as ceph:
-        known = {"disk": disk, "vms": four_vms, "history": history}
-        for name in sys.argv[1:] or known:
+    known = {"disk": disk, "vms": four_vms, "history": history}
+    for name in sys.argv[1:] or known:  # a Ceph each: its OSDs keep the memory of deleted data
+        with TemporaryDirectory() as home, running_ceph(Path(home), "127.44.0.3") as ceph:
             known[name](rbd_of(ceph))
 
 
