@@ -249,6 +249,16 @@ def in_words(said: str) -> BobError:
     return Permanent(f"OpenStack reported: {said}", cure="See: bob doctor")
 
 
+def failed_build(fault: Mapping[str, str] | None) -> BobError:
+    """Explain why a new VM is in ERROR. Nova records no fault for an interrupted build."""
+    if said := (fault or {}).get("message"):
+        return in_words(said)
+    return Permanent(
+        "Nova recorded no fault, so nova-compute probably restarted during the build",
+        cure="Try again. If it recurs, see: bob doctor; bob logs compute",
+    )
+
+
 def explain(error: Exception, user: str = "admin") -> BobError:
     """Convert an OpenStack client exception into a `BobError`."""
     from keystoneauth1 import exceptions as login

@@ -8,7 +8,7 @@ from http import HTTPStatus
 from bob.clients.consul import Consul
 from bob.clients.openstack import COMPUTE, IDENTITY, NETWORK, Json
 from bob.cloud.defaults import SHIPPED_QUOTA
-from bob.cloud.room import in_words
+from bob.cloud.room import failed_build
 from bob.environments import decide
 from bob.environments.record import Environment
 from bob.project_services import features
@@ -96,7 +96,7 @@ def grow(
     def complete() -> bool:
         servers = [s for s in SERVERS.owned(api, project) if decide.NUMBER in s["metadata"]]
         if failed := next(filter(decide.never_started, servers), None):
-            raise in_words(failed.get("fault", {}).get("message", "no reason given"))
+            raise failed_build(failed.get("fault"))
         missing, _ = decide.differences(servers, count)
         building = [each for each in servers if each["status"] == "BUILD"]
         say(f"{count - len(missing) - len(building)} of {count} VMs are running")

@@ -342,8 +342,6 @@ def await_floating_ip(cloud: Cloud, machine: Machine, request: LaunchRequest) ->
 
 
 def _failed(cloud: Cloud, server: Any) -> BobError:
-    fault = getattr(server, "fault", None) or {}
-    said = fault.get("message") or "no reason given"
+    reason = room.failed_build(getattr(server, "fault", None))
     machines.remove(cloud, [server])
-    reason = room.in_words(said)
     return Permanent(f"{server.name} failed to start: {reason.message}", cure=reason.cure)

@@ -42,6 +42,7 @@ class FakeOpenStack:
     failing_deletions: int = 0  # so many leave their server in ERROR
     """What is answered to whoever makes something in a folder."""
     fault: str = ""
+    interrupted: bool = False  # nova-compute restarts during each build
     """Why no new server starts."""
     quota: Json = field(default_factory=lambda: {"instances": 10, "cores": 20, "ram": 51200})
     network_quota: Json = field(
@@ -252,6 +253,8 @@ class FakeOpenStack:
     def _grow(self, server: Json) -> None:
         if server.get("left", 0) > 0:
             server["left"] -= 1
+        elif server["status"] == "BUILD" and self.interrupted:
+            server["status"] = "ERROR"
         elif server["status"] == "BUILD" and self.fault:
             server |= {"status": "ERROR", "fault": {"code": 500, "message": self.fault}}
         elif server["status"] == "BUILD":

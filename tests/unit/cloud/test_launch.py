@@ -209,6 +209,7 @@ QUOTA = "Quota exceeded for cores: Requested 1, but already used 20 of 20 cores"
         ),
         ("", {"fault": "No valid host was found."}, 1,
             "vm1 failed to start: the scheduler found no valid host"),
+        ("", {"interrupted": True}, 1, "nova-compute probably restarted during the build"),
         ("--image nonesuch", {}, 2, "Available: Debian 13. To add one: bob images add FILE"),
         ("--network nonesuch", {}, 2, "Available: lan."),
         ("--memory much", {}, 2, "--memory 'much' is not a size"),
