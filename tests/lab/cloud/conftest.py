@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from bob.project_services.features import FEATURES
+from bob.project_services.features import FEATURES, K8S
 from bob.sandbox.equipment import Equipment
 from tests.lab import ssh_guest
 from tests.lab.capture import capturing
@@ -54,7 +54,8 @@ def small_vm(cloud, key, tmp_path):
 def network_services(cloud, tmp_path_factory):
     """A project with a load balancer, a firewall, an IPsec tunnel and a WireGuard gateway."""
     directory = tmp_path_factory.mktemp("services")
-    cloud.bob("deploy", *FEATURES, "--yes", seconds=BUILD_SECONDS)
+    features = [each for each in FEATURES if each != K8S]  # it runs no daemon without a cluster
+    cloud.bob("deploy", *features, "--yes", seconds=BUILD_SECONDS)
     with outside.machine(cloud, 150, directory) as office, founded(cloud, "all", directory) as own:
         own.lb("add", "web", "--port=80", "--to", *office.serve(8001))
         own.bob("firewall", "add", "reject", "25")
