@@ -15,7 +15,7 @@ from computeha.evacuation.facts import HostFacts, Progress
 from computeha.fencing import NO_BMC, NOT_ASKED, OWN
 from computeha.leader.network_state import Heard
 from computeha.leader.situation import HostState, Situation
-from computeha.model import Isolation, Lease, Link, Record, Stage, ending
+from computeha.model import Isolation, Lease, Link, Record, Stage
 
 LIMIT = 4000  # bytes; Consul truncates check output at 4 KiB (check_output_max_size)
 MORE = "... and {count} more: bob ha status"
@@ -118,7 +118,7 @@ def _host(host: str, situation: Situation, known: Known) -> dict[str, Any]:
         "bmc": known.bmcs.get(host, NO_BMC) or OWN,
         "nova": progress.said if progress else "",
         "moving": _moving(host, situation, known),
-        "left": _left(situation, progress, known) if progress else [],
+        "left": sorted(progress.left.values()) if progress else [],
     }
     if (level := _level(host, situation, known)) != PASSING:
         found["attention"] = {"level": level, "why": _sentence(host, situation, known)}
@@ -157,16 +157,6 @@ def unprovable(host: str, situation: Situation, known: Known) -> str:
 def _progress(host: str, situation: Situation, known: Known) -> Progress | None:
     found = known.progress.get(host)
     return found if found and found.is_for(situation.record) else None
-
-
-def _left(situation: Situation, progress: Progress, known: Known) -> list[str]:
-    """Return the notes on VMs that were left down, except those that have been started since."""
-    notes = progress.left
-    if notes and situation.record.stage is Stage.IN_SERVICE:
-        serving = (one for one in known.situations.values() if one.record.stage is Stage.IN_SERVICE)
-        running = {vm for one in serving if one.lease for vm in one.lease.vms}
-        notes = {vm: note for vm, note in notes.items() if ending(vm) not in running}
-    return sorted(notes.values())
 
 
 def _moving(host: str, situation: Situation, known: Known) -> list[str]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -119,6 +119,14 @@ class Evacuator:
         if task is None or task.record.stage is Stage.FENCING:
             return False
         return self._go_on(task, stored, facts, look, plan)
+
+    def drop_notes(self, stored: Progress, running: Collection[str]) -> None:
+        """Delete the notes on VMs that were left down, if they have left the host or run again."""
+        progress = self._saved.get(stored.node, stored)
+        down = {vm.id for vm in self._nova.look(stored.node).vms if ending(vm.id) not in running}
+        left = {vm: note for vm, note in progress.left.items() if vm in down}
+        if left != progress.left:
+            self._keep(replace(progress, left=left))
 
     def _take_prefetched(self, record: Record) -> HostFacts | None:
         """Consume the prefetched facts if the host's evacuation has just begun."""
@@ -265,7 +273,7 @@ class Evacuating:
         self._restarter: tuple[HeldEpoch, Restarter] | None = None
         self._restart_fault = logs.Fault("restart of crashed VMs")
         self._turns: dict[str, Turn] = {}
-        self._tried = self._renewed = float("-inf")
+        self._tried = self._renewed = self._reviewed = float("-inf")
         self._faults: dict[str, logs.Fault] = {}
         self.facts: Mapping[str, HostFacts] = {}
         """The latest facts from Nova, by host."""
@@ -295,6 +303,7 @@ class Evacuating:
             if nova is not None and self._restart_crashed(held, nova):
                 return True
             self._try(nova)
+            self._review_notes(held, nova)
             self._renew_token()
             return False
         began, situation = self._now(), held.loop.situations[host]
@@ -322,6 +331,21 @@ class Evacuating:
             with suppress(BobError):  # `_try` reports a login that fails
                 if nova := self._login():
                     nova.renew_token(2 * TOKEN_SECONDS)
+
+    def _review_notes(self, held: HeldEpoch, nova: Nova | None) -> None:
+        """Recheck the VMs that were left down on hosts in service. Only those cost requests."""
+        if nova is None or self._now() - self._reviewed < LATER_SECONDS:
+            return
+        self._reviewed = self._now()
+        for host, progress in held.loop.progress.items():
+            situation = held.loop.situations.get(host)  # a healthy host has none
+            if not progress.left or (situation and situation.record.stage is not Stage.IN_SERVICE):
+                continue
+            with suppress(BobError):  # `_try` reports a Nova that fails
+                lease = held.store.lease(host)
+                self._prepared(held, nova).drop_notes(progress, lease.vms if lease else ())
+            if self._next(held.loop):
+                return
 
     def _restart_crashed(self, held: HeldEpoch, nova: Nova) -> bool:
         """Run one step of crash recovery, and return whether more may be due immediately."""

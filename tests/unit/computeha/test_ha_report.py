@@ -77,25 +77,6 @@ def test_a_host_that_was_never_heard_is_told_too() -> None:
     assert document(known(situations={"h1": silent}))["hosts"]["h1"]["phase"] == "never heard"
 
 
-@pytest.mark.parametrize(
-    ("stage", "host", "notes"),
-    [
-        (Stage.IN_SERVICE, "h1", ["db: down"]),
-        (Stage.IN_SERVICE, "h2", ["db: down"]),
-        (Stage.EVACUATING, "h2", ["db: down", "web: down"]),  # a dead host's last lease
-    ],
-)
-def test_a_note_on_a_vm_ends_when_it_runs_again(stage: Stage, host: str, notes: list[str]) -> None:
-    records = {"h1": Record("h1"), "h2": replace(RECORD, stage=stage)}
-    situations = {
-        name: calm(record, replace(LEASE, vms=("3",) if name == host else ()), NETWORKS)
-        for name, record in records.items()
-    }
-    progress = replace(PROGRESS, left={"3": "web: down", "4": "db: down"})
-    found = document(known(situations=situations, progress={"h2": progress}))
-    assert found["hosts"]["h2"]["left"] == notes
-
-
 def test_what_was_asked_of_nova_for_an_earlier_order_is_over() -> None:
     old = document(known(progress={"h2": replace(PROGRESS, number=6)}))["hosts"]["h2"]
     assert (old["nova"], old["left"]) == ("", [])

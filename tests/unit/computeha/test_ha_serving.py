@@ -19,7 +19,7 @@ from computeha.leader.evacuator import NO_LOGIN, TOKEN_SECONDS, Evacuating, Nova
 from computeha.leader.loop import BUSY_SECONDS
 from computeha.leader.network_state import POLL_SECONDS
 from computeha.leader.store import reason
-from computeha.model import Command, Member, Own, Phase, Record, Stage
+from computeha.model import Command, Member, Own, Phase, Record, Stage, ending
 from tests.fakes.fake_consul import Fault
 from tests.unit.computeha.serving_scene import HOSTS, NETWORKS, SERVERS, Scene, Server
 
@@ -342,6 +342,36 @@ def test_a_login_that_works_no_more_is_known_before_it_is_needed(scene: Scene) -
     assert trouble() == "Nova knows no compute host h2"
     login[0] = None
     assert trouble() == NO_LOGIN
+
+
+@pytest.mark.parametrize(
+    ("vm", "runs", "refusal", "kept"),
+    [
+        ("vm-h1", False, None, True),
+        ("vm-h1", True, None, False),
+        ("deleted", False, None, False),
+        ("deleted", False, Refused("no", status=403), True),
+    ],
+)
+def test_a_note_on_a_vm_ends_when_it_runs_or_is_gone(scene, vm, runs, refusal, kept):
+    server, nova = Server(scene, "s1"), FakeNova()
+    evacuating = Evacuating(server.leading, lambda: nova, scene.time.now)
+    elect(scene, server)
+    run(scene, server, lambda: all(scene.leases[e].phase is Phase.OPEN for e in HOSTS), evacuating)
+    run(scene, server, lambda: not server.leading.held_epoch.loop.situations, evacuating)
+
+    def stored():
+        return load(Progress, scene.kv.get(keys.HA_EVACUATIONS + "h1").value)
+
+    scene.kv.put(keys.HA_EVACUATIONS + "h1", dump(replace(stored(), left={vm: "web: down"})))
+    lease = replace(scene.leases["h1"], seq=1000, vms=(ending(vm),) * runs)
+    scene.kv.put(keys.HA_LEASES + "h1", dump(lease))
+    nova.broken, nova.looked = {"h1": refusal} if refusal else {}, []
+    evacuating = Evacuating(server.leading, lambda: nova, scene.time.now)
+    server.leading.step()
+    for _ in range(3):
+        evacuating.step()
+    assert (bool(stored().left), nova.looked) == (kept, ["h1"])
 
 
 def test_a_follower_keeps_its_token_valid_and_changes_nothing(scene: Scene) -> None:
