@@ -10,8 +10,8 @@ from bob.errors import BobError, LockLost
 from computeha.config import Rules
 from computeha.evacuation.facts import Call, HostFacts, Instance, Progress
 from computeha.host_store import Answered, Renewer
-from computeha.leader.evacuator import Evacuator
 from computeha.leader.network_state import ObservedSighting, see
+from computeha.leader.nova_calls import Evacuator
 from computeha.leader.situation import Asked, Site
 from computeha.leader.term import LeaderLoop
 from computeha.model import Isolation, Lease, Order, Own, Phase, Record, Sighting

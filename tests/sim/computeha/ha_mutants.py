@@ -10,9 +10,9 @@ from computeha.evacuation.facts import Task
 from computeha.evacuation.vm_evacuation import VmEvacuation
 from computeha.host_store import Renewer
 from computeha.leader import decide as leader_decide
-from computeha.leader import evacuator, situation
 from computeha.leader import evaluate as survey
 from computeha.leader import network_state as judge
+from computeha.leader import nova_calls, situation
 from computeha.leader.situation import Situation
 from computeha.model import Isolation, Phase
 from computeha.node import decide as node_decide
@@ -186,7 +186,7 @@ MUTANTS = {
         "a_vm_starts_by_itself_at_a_boot",
         (
             (situation, "has_rebooted", _has_booted),
-            (evacuator, "runs", lambda vm, task: False),  # nor is the host asked what it runs
+            (nova_calls, "runs", lambda vm, task: False),  # nor is the host asked what it runs
         ),
     ),
     "a lease counts from its answer": Mutant(

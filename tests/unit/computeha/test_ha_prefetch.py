@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from computeha.evacuation.facts import HostFacts, Verb, VmState
-from computeha.leader.evacuator import PREFETCHED_SECONDS, Evacuator
+from computeha.leader.nova_calls import PREFETCHED_SECONDS, Evacuator
 from computeha.model import Stage
 from tests.unit.computeha.evacuation_samples import SERVES, move, task, vm
 

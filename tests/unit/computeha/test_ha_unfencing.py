@@ -18,7 +18,7 @@ from computeha.evacuation.facts import (
     VmState,
 )
 from computeha.evacuation.plan import REFUSALS, plan
-from computeha.leader.evacuator import Evacuator
+from computeha.leader.nova_calls import Evacuator
 from tests.unit.computeha.evacuation_samples import (
     BEGUN,
     DOWN,
