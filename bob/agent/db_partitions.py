@@ -12,6 +12,7 @@ from bob.agent.tasks import packages
 from bob.agent.work import Work
 from bob.machine.blockdev import DB_TYPE, PARTITIONS, Devices, Refused
 from bob.machine.programs import run
+from bob.storage.packages import PARTITIONING
 
 SFDISK = "sfdisk", "--quiet", "--lock", "--no-reread", "--no-tell-kernel"
 
@@ -60,7 +61,7 @@ class DbPartition:
     def _table(self) -> dict[str, str]:
         """Return the partitions' nodes by UUID."""
         if not shutil.which("sfdisk"):
-            packages.install(self._work.machine, self._work.node, ["fdisk"], self._work.deadline)
+            packages.install(self._work.machine, self._work.node, PARTITIONING, self._work.deadline)
         if self._db["identity"] not in ("", self._devices.identity(self._disk)):
             raise Refused(f"{self._disk} is missing, or another disk")
         if self._devices.is_blank(self._disk):

@@ -12,6 +12,7 @@ from bob.clients.http import Refused
 from bob.daemon.parts import Works, paced
 from bob.errors import BobError
 from bob.keys import NAS_REPORTS, TIERS_KEY
+from bob.storage.packages import ISCSI_INITIATOR, NFS_CLIENT
 from bob.waiting import Deadline
 
 if TYPE_CHECKING:
@@ -54,7 +55,7 @@ class Nas:
 
         name = Machine().path("/etc/iscsi/initiatorname.iscsi")
         if not name.exists() or "InitiatorName=" not in name.read_text():
-            packages.install(Machine(), self._node, ["open-iscsi"], Deadline(INSTALL_SECONDS))
+            packages.install(Machine(), self._node, ISCSI_INITIATOR, Deadline(INSTALL_SECONDS))
             Machine().run("/lib/open-iscsi/startup-checks.sh", timeout=IDLE_SECONDS)
 
     def _reconcile(self, entry: KvEntry) -> dict[str, Any]:
@@ -67,7 +68,7 @@ class Nas:
         self._wait = CHECKING_SECONDS if any(e.checking for e in wanted.values()) else PROBE_SECONDS
         if wanted and not Machine().path("/sbin/mount.nfs").exists():
             try:
-                packages.install(Machine(), self._node, ["nfs-common"], Deadline(INSTALL_SECONDS))
+                packages.install(Machine(), self._node, NFS_CLIENT, Deadline(INSTALL_SECONDS))
             except BobError as error:
                 failed = exports.Result(exports.UNMOUNTED, error.message[:200])
                 return dict.fromkeys(wanted, asdict(failed))

@@ -16,6 +16,8 @@ from bob.machine.programs import run
 from bob.provision.host.packages import NEEDS
 from bob.provision.host.repository import ARCHIVE, INDEX
 from bob.services.catalogue import Catalogue
+from bob.storage import optional
+from bob.storage import packages as storage
 from bob.storage import steps as ceph
 from bob.toolchain.cache import sha256_of
 
@@ -44,7 +46,9 @@ def wanted(catalogue: Catalogue, more: Sequence[str] = ()) -> tuple[str, ...]:
     services = (
         each.name for name in catalogue.names() for each in catalogue.service(name).packages
     )
-    return tuple(sorted({*NEEDS, *ceph.NAMES, *backups.ALL, *services, *more}))
+    gateways = (name for each in optional.NEEDS.values() for name in each.packages)
+    own = {*NEEDS, *ceph.NAMES, *gateways, *storage.ALL, *backups.ALL, *services}
+    return tuple(sorted(own.union(more)))
 
 
 def download(release: Debian, names: Sequence[str], work: Path) -> list[Path]:

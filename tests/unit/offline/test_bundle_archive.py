@@ -132,3 +132,8 @@ def test_bad_input_leaves_the_file_alone(write, capsys, words, said):
     assert run(["bundle", file, *words]) == 2
     assert said in " ".join(capsys.readouterr().err.split())
     assert run(["bundle", file, "--check"]) == 0
+
+
+def test_it_has_the_packages_that_hosts_install_on_first_use():
+    later = {"nfs-ganesha", "nfs-ganesha-ceph", "nfs-common", "open-iscsi", "fdisk", "restic"}
+    assert later <= {*debs.wanted(own_catalogue())}
