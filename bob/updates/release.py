@@ -9,11 +9,16 @@ from typing import Any
 from bob.errors import UsageError
 from bob.machine.debian import RELEASES, Debian, named
 
-# Bob's own code is built for the old Python until the next `bob upgrade`.
+# All that Bob installs, and what a host needs of its own. Bob's own code is built for the old
+# Python until the next `bob upgrade`.
 ESSENTIAL = re.compile(
-    r"python3(\.\d+)?|openssh-server|sudo|ifupdown2?|ifenslave|nftables|docker(\.io|-ce|-registry)"
-    r"|ceph-(mon|mgr|osd|common)|libvirt-daemon-system|qemu-(system-x86|block-extra)"
-    r"|openvswitch-switch|haproxy|keepalived|influxdb"
+    r"python3(\.\d+)?|openssh-(server|client)|sudo|ifupdown2?|ifenslave|iproute2|ethtool|procps"
+    r"|nftables|iptables|apparmor|ca-certificates|curl|chrony|tzdata|busybox-static"
+    r"|docker(\.io|-ce|-registry)|haproxy|keepalived|dnsmasq-base|wireguard-(go|tools)"
+    r"|influxdb|ipmitool|smartmontools|restic|libguestfs-xfs|python3-(guestfs|libnbd|rbd)"
+    r"|ceph-(mon|mgr|osd|mds|common)|radosgw|nfs-(common|ganesha(-ceph)?)|fdisk"
+    r"|open-iscsi|multipath-tools|openvswitch-switch|libvirt-daemon-system|ovmf|swtpm-tools"
+    r"|qemu-(system-x86|block-extra|utils)"
 )
 _REMOVAL = re.compile(r"^Remv ([^\s:]+)", re.MULTILINE)
 

@@ -8,6 +8,8 @@ from bob.agent import release_upgrade
 from bob.agent.machine import Machine
 from bob.errors import Permanent, UsageError
 from bob.machine.debian import named
+from bob.offline import debs
+from bob.services.catalogue import own_catalogue
 from bob.updates import release
 
 TRIXIE = named("13")
@@ -58,6 +60,12 @@ def host(tmp_path, monkeypatch):
         SimpleNamespace(machine=Machine(tmp_path), args=args), TRIXIE
     )
     return made
+
+
+def test_no_package_that_bob_installs_may_be_removed():
+    own = debs.wanted(own_catalogue())
+    plan = PLAN + "".join(f"Remv {name}:amd64 [1]\n" for name in own)
+    assert release.essential_removals(plan) == sorted(own)
 
 
 def test_nothing_changes_before_the_drain(host):
