@@ -12,6 +12,7 @@ DISRUPTIVE = re.compile(
     r"linux-image-.*|.*-microcode|firmware-.*|libc6|libssl\d.*|systemd|dbus|python3\.\d+|ifupdown2?"
     r"|qemu-system.*|qemu-block-extra|libvirt-daemon.*|openvswitch-.*|ceph-.*|librbd1|librados2"
     r"|docker.*|containerd.*|runc|haproxy|keepalived|influxdb|nftables"
+    r"|radosgw|nfs-ganesha.*|libntirpc\d.*|wireguard-go|dnsmasq-base|open-iscsi|multipath-tools"
 )
 _INSTALL = re.compile(r"^Inst ([^\s:]+)\S* (?:\[(\S+)\] )?\((\S+)", re.MULTILINE)
 

@@ -36,6 +36,11 @@ def test_apts_plan():
     found = Pending(packages=packages.upgrades(SIMULATION))
     assert (len(found.packages), found.disruption) == (3, "libc6, linux-image-6.1.0-22-amd64")
     assert Pending(packages={"tzdata": "1", "libc6-dev": "1"}).disruption == ""
+
+
+@pytest.mark.parametrize("name", ["nfs-ganesha-ceph", "libntirpc4.3", "wireguard-go", "open-iscsi"])
+def test_the_daemons_of_optional_services_restart_after_their_update(name):
+    assert Pending(packages={"tzdata": "1", name: "1"}).disruption == name
     assert not packages.changes_release(SIMULATION)
     assert packages.changes_release(SIMULATION.replace("(12.4", "(13.8"))
 
