@@ -14,6 +14,7 @@ from bob.project_services.k8s import listing, machines, records
 from bob.project_services.k8s.keeping import Clients, Facts, Keeper
 from bob.project_services.netns import sense
 from bob.project_services.netns.sense import Lasting
+from bob.services.tls.endpoint import INTERNAL_CA, ca_certificate
 from bob.state.pause import parse_pause
 from bob.state.view import RECOVERY
 from healthcheck.findings import Finding, Level
@@ -37,6 +38,7 @@ class Watcher:
         self._clients, self._silent = clients, Lasting[str](sense.LOST_SECONDS)
         self._keepers: dict[str, Keeper] = {}
         self._lasting = {code: Lasting[tuple[str, str]](e) for code, e in GRACE_SECONDS.items()}
+        self._ca = ""
         self._fault = logs.Fault("kubernetes")
 
     def step(self) -> None:
@@ -44,6 +46,8 @@ class Watcher:
         consul, found = self._clients.consul, list[Finding]()
         if consul.kv.get(ROUTINES + RECOVERY):  # OpenStack's database is not back yet
             return
+        if self._ca != (ca := ca_certificate(consul, INTERNAL_CA)):
+            self._ca, self._keepers = ca, {}  # new keepers log in, and give the controllers that CA
         specs, facts = records.specs(consul), self._facts()
         self._keepers = {e.id: self._keepers.get(e.id) or Keeper(self._clients, e) for e in specs}
         for spec in specs:

@@ -9,12 +9,17 @@ import pytest
 
 from bob.clients.openstack import Client
 from bob.errors import LockLost, Temporary, UsageError
-from bob.project_services.k8s import fitting, keeping
+from bob.keys import CA_CERTIFICATES
+from bob.project_services.k8s import fitting, keeping, watching
 from bob.project_services.k8s.machines import Machines
 from bob.project_services.k8s.workers import Vm
 from bob.project_services.netns.decide import Host
+from bob.services.tls.endpoint import INTERNAL_CA
 from sidecars.k8s.records import DEAD
 from sidecars.netns.records import Status
+from tests.fakes.fake_consul import FakeConsul
+from tests.fakes.fake_consul_state import ConsulState
+from tests.fakes.sim_clock import SimClock
 from tests.unit.project_services.k8s_records import SPEC, running, worker
 
 
@@ -104,3 +109,30 @@ def test_a_router_needs_an_active_agent(agents, is_routed):
     }
     with nullcontext() if is_routed else pytest.raises(UsageError, match="no host"):
         fitting.check_router(tenant, "10.0.0.1")
+
+
+def test_a_controller_gets_each_stage_of_a_ca_rotation_at_once(monkeypatch):
+    consul, given = FakeConsul(ConsulState(SimClock())), []
+
+    def log_in(api, _):
+        given.append(api.login["ca"])
+        return {}
+
+    def connect(_):
+        return Mock(login={"ca": consul.kv.get(CA_CERTIFICATES + INTERNAL_CA).value.decode()})
+
+    def step(keeper, *_):
+        keeper._state = running([]).state
+        keeper._run("login", keeper._log_in, False)
+
+    monkeypatch.setattr(keeping.access, "controller_login", log_in)
+    monkeypatch.setattr(keeping.access, "in_project", lambda api, _: api.login)
+    monkeypatch.setattr(keeping.Keeper, "step", step)
+    monkeypatch.setattr(keeping.Keeper, "cluster", running([]))
+    monkeypatch.setattr(watching.records, "specs", lambda _: [SPEC])
+    monkeypatch.setattr(watching.Watcher, "_facts", lambda _: keeper_of(running([]))._facts)
+    watcher = watching.Watcher(keeping.Clients(consul, Mock(), Mock(), connect))
+    for ca in ("old", "old", "old new", "new"):
+        consul.kv.put(CA_CERTIFICATES + INTERNAL_CA, ca)
+        watcher.step()
+    assert given == ["old", "old new", "new"]
