@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from bob.clients.nomad import Plan
@@ -17,6 +17,7 @@ UPDATES = {
 }
 WHOLE = {"Added": "added", "Deleted": "removed"}  # shown as one line, not field by field
 LISTED = 8  # differences of one job that a summary still lists
+EXHAUSTED = "without enough"
 SHOWN = 60  # characters shown of a long value, such as a template
 
 
@@ -40,6 +41,14 @@ def summarize(plan: Plan) -> tuple[str, ...]:
 def unplaced(plan: Plan) -> tuple[str, ...]:
     """Describe Nomad's placement failures, one line per task group."""
     return tuple(_reason(group, metrics) for group, metrics in sorted(plan.unplaced.items()))
+
+
+def cure_for(reasons: Iterable[str]) -> str:
+    """Return what an operator can do about the results of `unplaced`."""
+    cure = "Add nodes, or bring back those that are down or in maintenance (bob status)."
+    if any(EXHAUSTED in each for each in reasons):
+        cure += " Or make room with fewer instances of other services: bob scale SERVICE COUNT"
+    return cure
 
 
 def _updates(plan: Plan) -> Iterator[str]:
@@ -80,7 +89,7 @@ def _reason(group: str, metrics: Mapping[str, Any]) -> str:
     for key, words in (
         ("ConstraintFiltered", "{count} excluded by {name}"),
         ("ClassFiltered", "{count} of class {name} excluded"),
-        ("DimensionExhausted", "{count} without enough {name}"),
+        ("DimensionExhausted", "{count} " + EXHAUSTED + " {name}"),
     ):
         for name, count in sorted((metrics.get(key) or {}).items()):
             reasons.append(words.format(name=name, count=count))

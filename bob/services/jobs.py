@@ -20,7 +20,7 @@ from bob.releases import UNRECORDED
 from bob.services.catalogue import Catalogue, Settings, own_catalogue, render
 from bob.services.catalogue.render import DEFAULTS
 from bob.services.constant_files import render_once
-from bob.services.job_diff import unplaced
+from bob.services.job_diff import cure_for, unplaced
 from bob.services.journal import to_journal
 from bob.services.specs import ServiceSpec
 from bob.waiting import Deadline, sleep, wait_for
@@ -261,7 +261,7 @@ def await_place(
             raise PreflightRefused(
                 f"{name}: the cluster cannot place it; its job was not changed:\n  "
                 + "\n  ".join(reasons),
-                cure="Add nodes, or bring back those that are down or in maintenance (bob status).",
+                cure=cure_for(reasons),
             )
         say(f"waiting for a placement: {reasons[0]}")
         sleep(LOOK_SECONDS, deadline.clock)

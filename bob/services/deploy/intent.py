@@ -17,7 +17,7 @@ from bob.errors import BobError, PreflightRefused, Temporary
 from bob.provision.host.packages import install
 from bob.services.catalogue import Catalogue, Image, Package, Service, build_image
 from bob.services.configuration.store import newest_number, settings_of
-from bob.services.job_diff import describe, unplaced
+from bob.services.job_diff import cure_for, describe, unplaced
 from bob.services.jobs import draft, needs_full_restart
 from bob.services.places import Places, places_of, refuse_without_storage, wanted_services
 from bob.services.sizing import HostSize, host_size
@@ -114,7 +114,7 @@ def refuse_unplaced(items: tuple[Item, ...]) -> None:
     if reasons:
         raise PreflightRefused(
             "the cluster cannot place it; no job was changed:\n  " + "\n  ".join(reasons),
-            cure="Add nodes, or bring back those that are down or in maintenance (bob status).",
+            cure=cure_for(reasons),
         )
 
 
