@@ -11,9 +11,11 @@ from bob import keys
 from bob.clients.consul import Consul
 from bob.daemon.codec import dump, load
 from bob.election import Elector, Timing
+from bob.errors import LockLost
 from bob.waiting import Clock
 from computeha.config import HaConfig, Limits, Mode, OwnNetwork, Patience, matrix
 from computeha.fencing import Blocklist, Power, Reading, Shutout
+from computeha.leader.evacuator import Evacuating
 from computeha.leader.loop import LeaderThread
 from computeha.model import (
     Command,
@@ -178,3 +180,37 @@ class Scene:
     def record(self, host: str) -> Record:
         entry = self.kv.get(keys.HA_HOSTS + host)
         return load(Record, entry.value) if entry else Record(host)
+
+
+def leads(server: Server) -> bool:
+    try:
+        return bool(server.elector.leadership())
+    except LockLost:
+        return False
+
+
+def elect(scene: Scene, *servers: Server) -> Server:
+    """Let them take part until one leads."""
+    for _ in range(40):
+        scene.tick()
+        for server in servers:
+            if server.elector.lock is None or not server.elector.lock.session or leads(server):
+                server.candidate.step()
+            if leads(server):
+                return server
+    raise AssertionError("nobody leads")
+
+
+def run(
+    scene: Scene, server: Server, until: Callable[[], bool], evacuating: Evacuating | None = None
+) -> None:
+    """Let the leader work until something holds."""
+    for _ in range(200):
+        if until():
+            return
+        scene.tick()
+        server.candidate.step()
+        server.leading.step()
+        while evacuating and evacuating.step():
+            pass
+    raise AssertionError("it did not happen")
