@@ -149,8 +149,13 @@ def test_a_busy_service_may_miss_the_last_probes_of_the_outage(missed, seconds, 
 
 def test_a_slow_service_gets_more_time_after_a_failed_probe(port, monkeypatch):
     monkeypatch.setattr(outages, "ANSWER_SECONDS", 0.05)
-    monkeypatch.setattr(Page, "log_message", lambda *_: time.sleep(0.2))
     meter = Meter(lambda: [ServiceEndpoint("x", (("127.0.0.1", port),), "/well/")])
+
+    def delay(*_):
+        wait_for(lambda: meter.samples.get("x"), what="the first probe fails", deadline=60)
+        time.sleep(0.2)
+
+    monkeypatch.setattr(Page, "log_message", delay)
     meter.start()
     wait_for(lambda: len(meter.samples["x"]) > 1, what="two probes", deadline=60)
-    assert meter.stop()["x"][1].answered
+    assert [each.answered for each in meter.stop()["x"][:2]] == [False, True]
