@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import datetime
+import json
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -186,7 +187,7 @@ def draw_record(operation: Operation) -> None:
         "requested by": operation.requested_by,
         "begun": timestamp(_begun(operation).timestamp()),
         "holds": ", ".join(operation.scopes),
-        "with": ", ".join(f"{name}={value}" for name, value in operation.params.items()),
+        "with": "\n".join(_parameters(operation.params)),
         "accepted": ", ".join(operation.accepted),
         "epoch": str(operation.epoch),
         "said": operation.said,
@@ -194,9 +195,19 @@ def draw_record(operation: Operation) -> None:
     }
     console.out.print(_head(operation))
     for name, value in facts.items():
-        if value:
-            console.out.print(f"  [dim]{name:13}[/]{escape(value)}")
+        for number, line in enumerate(value.splitlines()):
+            console.out.print(f"  [dim]{'' if number else name:13}[/]{escape(line)}")
     console.out.print(_steps(operation, datetime.datetime.now(datetime.UTC)))
+
+
+def _parameters(params: Mapping[str, Any], prefix: str = "") -> Iterator[str]:
+    """Yield `name=value` for each parameter. Nested ones get dotted names."""
+    for name, value in params.items():
+        if value and isinstance(value, dict):
+            yield from _parameters(value, f"{prefix}{name}.")
+        else:
+            text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+            yield f"{prefix}{name}={text}"
 
 
 def draw_list(operations: Sequence[Operation], left_out: int) -> None:

@@ -84,6 +84,17 @@ def test_show_tells_why_an_operation_was_rolled_back(world, capsys):
     assert "the road is closed" in capsys.readouterr().out
 
 
+def test_show_lists_each_parameter_on_its_own_line(world, capsys):
+    params = {"images": {"nova": "[b]a", "glance": "b"}, "hosts": ["n1"], "force": False}
+    draw_record(requested(world).model_copy(update={"params": params}))
+    assert (
+        "  with         images.nova=[b]a\n"
+        "               images.glance=b\n"
+        '               hosts=["n1"]\n'
+        "               force=false\n"
+    ) in capsys.readouterr().out
+
+
 @pytest.mark.parametrize("verb", ["show", "watch", "pause", "resume", "retry", "abort"])
 @pytest.mark.parametrize("known", [True, False])
 def test_an_unknown_operation_is_wrong_usage(
