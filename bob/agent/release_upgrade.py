@@ -68,6 +68,14 @@ def _upgrade(work: Work, target: Debian) -> tuple[str, ...]:
     )
 
 
+def _own_packages() -> frozenset[str]:
+    """List Bob's packages. The catalogue is imported late, to keep an idle agent small."""
+    from bob.host_packages import own_packages
+    from bob.services.catalogue import own_catalogue
+
+    return own_packages(own_catalogue())
+
+
 def _simulate(work: Work, target: Debian) -> Pending:
     """Plan the upgrade with a copy of the sources. Raises `Permanent` if it would do harm."""
     with TemporaryDirectory(dir=work.machine.path("/var/cache")) as private:
@@ -92,7 +100,7 @@ def _simulate(work: Work, target: Debian) -> Pending:
             f"its apt sources do not lead to Debian {target.version}",
             cure="Name the current codename in them, and remove pins and holds.",
         )
-    if lost := release.essential_removals(simulation):
+    if lost := release.essential_removals(simulation, _own_packages()):
         raise Permanent(
             f"Debian {target.version} would remove {', '.join(lost)}",
             cure="Look for held and third-party packages on that host.",

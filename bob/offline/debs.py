@@ -8,17 +8,13 @@ from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
-from bob.backups import packages as backups
 from bob.errors import UsageError
+from bob.host_packages import own_packages
 from bob.machine import apt
 from bob.machine.debian import Debian
 from bob.machine.programs import run
-from bob.provision.host.packages import NEEDS
 from bob.provision.host.repository import ARCHIVE, INDEX
 from bob.services.catalogue import Catalogue
-from bob.storage import optional
-from bob.storage import packages as storage
-from bob.storage import steps as ceph
 from bob.toolchain.cache import sha256_of
 
 # A newer library forces upgrades of installed packages from the same source, so these come along.
@@ -43,12 +39,7 @@ def wanted(catalogue: Catalogue, more: Sequence[str] = ()) -> tuple[str, ...]:
     for name in more:
         if not _NAME.fullmatch(name):
             raise UsageError(f"{name!r} is not a package name", cure="Repeat --package for each.")
-    services = (
-        each.name for name in catalogue.names() for each in catalogue.service(name).packages
-    )
-    gateways = (name for each in optional.NEEDS.values() for name in each.packages)
-    own = {*NEEDS, *ceph.NAMES, *gateways, *storage.ALL, *backups.ALL, *services}
-    return tuple(sorted(own.union(more)))
+    return tuple(sorted(own_packages(catalogue).union(more)))
 
 
 def download(release: Debian, names: Sequence[str], work: Path) -> list[Path]:

@@ -9,16 +9,10 @@ from typing import Any
 from bob.errors import UsageError
 from bob.machine.debian import RELEASES, Debian, named
 
-# All that Bob installs, and what a host needs of its own. Bob's own code is built for the old
+# What a host needs besides the packages that Bob installs. Bob's own code is built for the old
 # Python until the next `bob upgrade`.
-ESSENTIAL = re.compile(
-    r"python3(\.\d+)?|openssh-(server|client)|sudo|ifupdown2?|ifenslave|iproute2|ethtool|procps"
-    r"|nftables|iptables|apparmor|ca-certificates|curl|chrony|tzdata|busybox-static"
-    r"|docker(\.io|-ce|-registry)|haproxy|keepalived|dnsmasq-base|wireguard-(go|tools)"
-    r"|influxdb|ipmitool|smartmontools|restic|libguestfs-xfs|python3-(guestfs|libnbd|rbd)"
-    r"|ceph-(mon|mgr|osd|mds|common)|radosgw|nfs-(common|ganesha(-ceph)?)|fdisk"
-    r"|open-iscsi|multipath-tools|openvswitch-switch|libvirt-daemon-system|ovmf|swtpm-tools"
-    r"|qemu-(system-x86|block-extra|utils)"
+_HOST = re.compile(
+    r"python3\.\d+|openssh-server|sudo|ifupdown2?|ifenslave|docker-ce|multipath-tools"
 )
 _REMOVAL = re.compile(r"^Remv ([^\s:]+)", re.MULTILINE)
 
@@ -40,6 +34,8 @@ def with_release(sources: str, target: Debian) -> str:
     return suite.sub(target.codename, sources) if earlier else sources
 
 
-def essential_removals(simulation: str) -> list[str]:
+def essential_removals(simulation: str, own: Collection[str]) -> list[str]:
     """List the packages that the host needs, and that `apt-get --simulate` would remove."""
-    return sorted(filter(ESSENTIAL.fullmatch, _REMOVAL.findall(simulation)))
+    return sorted(
+        name for name in _REMOVAL.findall(simulation) if name in own or _HOST.fullmatch(name)
+    )

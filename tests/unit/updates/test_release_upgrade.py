@@ -62,10 +62,12 @@ def host(tmp_path, monkeypatch):
     return made
 
 
-def test_no_package_that_bob_installs_may_be_removed():
-    own = debs.wanted(own_catalogue())
-    plan = PLAN + "".join(f"Remv {name}:amd64 [1]\n" for name in own)
-    assert release.essential_removals(plan) == sorted(own)
+def test_no_package_that_bob_or_the_host_needs_may_be_removed(host):
+    needed = sorted((*debs.wanted(own_catalogue()), "openssh-server", "python3.11"))
+    host.plan += "".join(f"Remv {name}:amd64 [1]\n" for name in (*needed, "libssl3"))
+    with pytest.raises(Permanent) as refusal:
+        host.run()
+    assert str(refusal.value).startswith(f"Debian 13 would remove {', '.join(needed)}")
 
 
 def test_nothing_changes_before_the_drain(host):
