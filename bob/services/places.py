@@ -135,6 +135,8 @@ def count_of(
 
     Other counts drop only after a marked node's drain has stopped its instance. Before that, Nomad
     would stop an instance of its own choice: on another node, or ahead of this one's handover.
+
+    A colocated service grows only after its partner, since a new instance has no host until then.
     """
     if before and (before.scaled or isinstance(service.count, int)):
         return before.count
@@ -144,6 +146,8 @@ def count_of(
     if before and not service.stays:
         nodes |= places.undrained.intersection(places.running.get(service.name, ()))
         number = max(number, min(before.count, instances(service.count, len(nodes))))
+    if before and service.colocation:
+        number = min(number, max(before.count, len(_allowed(service, places))))
     if per_node:
         return number
     if service.maximum_pinned and _is_pinned(service, places, before):
@@ -164,11 +168,7 @@ def placed(
     """
     near = before.near if before else _running(service.affinity, places)
     far = before.far if before else _running(service.anti_affinity, places)
-    allowed = [
-        name
-        for name in _fit(service, places)
-        if all(name in places.running.get(other, ()) for other in service.colocation)
-    ]
+    allowed = _allowed(service, places)
     nodes: tuple[str, ...] = ()
     if _is_pinned(service, places, before):
         kept = tuple(n for n in (before.nodes if before else ()) if n in places.zones)
@@ -207,6 +207,15 @@ def choose(
 def _fit(service: Service, places: Places) -> list[str]:
     """List the open nodes that have the service's driver, or whose drivers are unknown."""
     return [n for n, drivers in places.open.items() if not drivers or service.driver in drivers]
+
+
+def _allowed(service: Service, places: Places) -> list[str]:
+    """List the nodes that fit the service, and run every service that it is colocated with."""
+    return [
+        name
+        for name in _fit(service, places)
+        if all(name in places.running.get(other, ()) for other in service.colocation)
+    ]
 
 
 def _running(services: Iterable[str], places: Places) -> tuple[str, ...]:
@@ -252,7 +261,7 @@ def wanted_services(
         image = None
         if service.image or service.pull:
             image = images.get(service.name) or (before.image if before else None)
-        nodes = places() if needs_places(service) else NOWHERE
+        nodes = _with(places(), found) if needs_places(service) else NOWHERE
         runs = before.release if before else ""
         if service.pull and release and not (before and before.openstack == release):
             runs = release
@@ -274,7 +283,6 @@ def wanted_services(
             defaults=defaults_for(service, size) if size else defaults,
         )
         if needs_places(service):
-            nodes = _with(nodes, found)
             wanted = placed(service, wanted, nodes, before)
         found[service.name] = wanted
     return found
