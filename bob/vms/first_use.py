@@ -7,7 +7,7 @@ creates whatever is missing, so interrupting a deployment here is harmless.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -25,7 +25,7 @@ from bob.state.cluster_records import ClusterRecords
 from bob.vms import guest_ssh, launch, machines
 from bob.vms.nics import Nic
 from bob.vms.ssh_key import own_key
-from bob.waiting import wait_for
+from bob.waiting import Deadline, wait_for
 
 if TYPE_CHECKING:
     from bob.clients.ssh import Host
@@ -34,7 +34,8 @@ if TYPE_CHECKING:
 Login = Callable[[], Mapping[str, str]]
 TRIAL = "bob-trial"
 PREPARE_PAUSE = 3.0  # poll interval while the cloud starts
-REGISTER_SECONDS = 900.0
+REGISTER_SECONDS, REGISTER_PAUSE = 900.0, 3.0
+STRAGGLER_SECONDS = 300.0  # after that, the test VM does without hosts that have not registered
 # Long enough for a running build to finish: a second build would delete its incomplete image.
 IMAGE_SECONDS = defaults.HOST_SECONDS + defaults.UPLOAD_SECONDS
 
@@ -62,6 +63,8 @@ def try_one(context: Context, login: Login, say: Say) -> float:
         request = launch.LaunchRequest(
             (TRIAL,), size, (Nic(network),), key, software_checksums=software_checksums
         )
+        # A host that was up before may be restarting, and new ones may not have registered yet.
+        _await_hypervisor(cloud, say, _nodes_of(context, "compute"))
         (server,) = launch.start(cloud, request, image, launch.check(cloud, request, say))
         try:
             machine = launch.await_running(cloud, server, request, say)
@@ -71,16 +74,21 @@ def try_one(context: Context, login: Login, say: Say) -> float:
     return time.monotonic() - began
 
 
-def _await_hypervisor(cloud: Cloud, say: Say) -> None:
-    """Wait for a usable hypervisor: nova-compute registers some time after it starts."""
+def _await_hypervisor(cloud: Cloud, say: Say, expected: Iterable[str] = ()) -> None:
+    """Wait for a usable hypervisor, and for a limited time for all `expected` ones.
+
+    nova-compute registers some time after it starts.
+    """
+    patience, wanted = Deadline(STRAGGLER_SECONDS), frozenset(expected)
 
     def registered() -> bool:
-        return any(each.largest.cores and not each.closed for each in room.look(cloud))
+        rooms = [each for each in room.look(cloud) if each.largest.cores]
+        missing = wanted - {each.host.partition(".")[0] for each in rooms}
+        return any(not each.closed for each in rooms) and (not missing or patience.passed())
 
-    say("waiting for a host to register with Nova")
-    wait_for(
-        registered, what="a host registered with Nova", deadline=REGISTER_SECONDS, interval=3.0
-    )
+    say("waiting for the hosts to register with Nova")
+    what = "a host registered with Nova"
+    wait_for(registered, what=what, deadline=REGISTER_SECONDS, interval=REGISTER_PAUSE)
 
 
 @contextmanager
@@ -118,7 +126,7 @@ def _prepare(context: Context, login: Login, over: Event) -> None:
     for make, needs in ((image, ("keystone", "glance")), (network, ("compute",))):
         while not over.wait(PREPARE_PAUSE):
             try:
-                if all(_serves(context, service) for service in needs):
+                if all(_nodes_of(context, service) for service in needs):
                     with connected(login()) as cloud:
                         make(cloud)
                     break
@@ -126,8 +134,9 @@ def _prepare(context: Context, login: Login, over: Event) -> None:
                 fault.failed(error)
 
 
-def _serves(context: Context, service: str) -> bool:
-    return any(instance.passing for instance in context.consul().catalog.service(service))
+def _nodes_of(context: Context, service: str) -> set[str]:
+    """Return the nodes on which the service passes its checks."""
+    return {each.node for each in context.consul().catalog.service(service) if each.passing}
 
 
 def ready(context: Context, cloud: Cloud, say: Say) -> tuple[list[networks.Network], bool]:
