@@ -382,7 +382,7 @@ def test_image_and_network_are_made_while_the_cloud_starts(
     monkeypatch.setattr(first_use, "ready", lambda context, cloud, say: networks.append(context))
     context: Any = SimpleNamespace()
     serving = {"keystone", "glance"}
-    monkeypatch.setattr(first_use, "_serves", lambda context, service: service in serving)
+    monkeypatch.setattr(first_use, "_nodes_of", lambda _, name: {"n1"} if name in serving else ())
     with first_use.preparing(context, login):
         wait_for(lambda: len(logins) == 3, what="an image", deadline=10.0, interval=0.01)
         assert networks == []
@@ -398,7 +398,7 @@ def test_a_cloud_that_fails_is_not_waited_for(monkeypatch: pytest.MonkeyPatch) -
         raise UsageError("there is no Keystone yet")
 
     monkeypatch.setattr(guest, "ensure", lambda say: None)
-    monkeypatch.setattr(first_use, "_serves", lambda context, service: True)
+    monkeypatch.setattr(first_use, "_nodes_of", lambda context, service: {"n1"})
     monkeypatch.setattr(first_use, "PREPARE_PAUSE", 0.01)
     with pytest.raises(Temporary), first_use.preparing(Any, login):
         raise Temporary("no service starts")
