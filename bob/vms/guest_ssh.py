@@ -17,10 +17,11 @@ from bob.waiting import Deadline, sleep
 
 BOOT_SECONDS = 600.0  # an emulated CPU needs a minute or two
 LOOK_SECONDS = 1.0
+CONNECT_SECONDS, SLOW_CONNECT_SECONDS = 5, 60
 USER = re.compile(r"\w[\w.-]{0,63}")
 # A new VM's host key is trusted on first use.
 SSH = (
-    "ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5",
+    "ssh", "-o", "BatchMode=yes", "-o", f"ConnectTimeout={CONNECT_SECONDS}",
     "-o", "StrictHostKeyChecking=accept-new",
 )  # fmt: skip
 
@@ -49,12 +50,14 @@ def await_login(machine: Machine, key: Key, say: Say) -> bool:
     blind, limit = untested(machine, key), Deadline(BOOT_SECONDS)
     how = ("-oPubkeyAuthentication=no",) if key.obstacle else _identity(key.file)
     login = f"{_user(machine) or 'root'}@{machine.address}"
-    argv = *SSH, *openssh.proxy_options(routes.proxy()), *how, *_port(machine), login, "true"
+    program, *words = *SSH, *openssh.proxy_options(routes.proxy()), *how, *_port(machine), login
+    patience = CONNECT_SECONDS
     while True:
+        argv = program, f"-oConnectTimeout={patience}", *words, "true"  # the first value counts
         try:
-            tried = attempt(*argv, seconds=TRY_SECONDS)
+            tried = attempt(*argv, seconds=patience + TRY_SECONDS)
         except DeadlinePassed:
-            said = "timed out"
+            said, is_slow = "timed out", True
         else:
             if tried.code == 0:
                 return True
@@ -62,6 +65,9 @@ def await_login(machine: Machine, key: Key, say: Say) -> bool:
             if blind and ("Permission denied" in tried.errors or tried.code != openssh.FAILED):
                 return False
             said = (tried.errors.strip().splitlines() or ["timed out"])[-1]
+            is_slow = "timed out during banner exchange" in tried.errors
+        if is_slow:  # each abandoned attempt leaves an sshd that slows the guest further
+            patience = min(2 * patience, SLOW_CONNECT_SECONDS)
         if limit.passed():
             raise DeadlinePassed(
                 f"{machine.name} is running, but SSH login still fails after {limit.seconds:.0f} "
