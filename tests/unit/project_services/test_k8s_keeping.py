@@ -15,6 +15,7 @@ from bob.project_services.k8s.machines import Machines
 from bob.project_services.k8s.workers import Vm
 from bob.project_services.netns.decide import Host
 from bob.services.tls.endpoint import INTERNAL_CA
+from bob.state.cluster_records import ClusterRecords
 from sidecars.k8s.records import DEAD
 from sidecars.netns.records import Status
 from tests.fakes.fake_consul import FakeConsul
@@ -121,17 +122,14 @@ def test_a_controller_gets_each_stage_of_a_ca_rotation_at_once(monkeypatch):
     def connect(_):
         return Mock(login={"ca": consul.kv.get(CA_CERTIFICATES + INTERNAL_CA).value.decode()})
 
-    def step(keeper, *_):
-        keeper._state = running([]).state
-        keeper._run("login", keeper._log_in, False)
-
     monkeypatch.setattr(keeping.access, "controller_login", log_in)
     monkeypatch.setattr(keeping.access, "in_project", lambda api, _: api.login)
-    monkeypatch.setattr(keeping.Keeper, "step", step)
-    monkeypatch.setattr(keeping.Keeper, "cluster", running([]))
+    monkeypatch.setattr(keeping.access, "admins", lambda api, spec, known: known)
+    monkeypatch.setattr(keeping.jobs, "sync", Mock())
     monkeypatch.setattr(watching.records, "specs", lambda _: [SPEC])
     monkeypatch.setattr(watching.Watcher, "_facts", lambda _: keeper_of(running([]))._facts)
-    watcher = watching.Watcher(keeping.Clients(consul, Mock(), Mock(), connect))
+    store = ClusterRecords(consul, lambda txn: txn.commit())
+    watcher = watching.Watcher(keeping.Clients(consul, store, Mock(), connect))
     for ca in ("old", "old", "old new", "new"):
         consul.kv.put(CA_CERTIFICATES + INTERNAL_CA, ca)
         watcher.step()
