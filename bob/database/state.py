@@ -136,10 +136,7 @@ def look(consul: Consul) -> Database:
         )
     records = {e.key.removeprefix(RECORDS): e.value for e in consul.kv.list(RECORDS)}
     now, unreadable = situation(spec.nodes, records)
-    plain: tuple[str, ...] = ()
-    if not records:
-        instances = consul.catalog.service(SERVICE)
-        plain = tuple(sorted({each.node for each in instances if each.passing}))
+    plain = () if records else tuple(sorted(consul.catalog.passing_nodes(SERVICE)))
     return Database(now, unreadable, plain)
 
 

@@ -7,7 +7,7 @@ creates whatever is missing, so interrupting a deployment here is harmless.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -35,14 +35,14 @@ Login = Callable[[], Mapping[str, str]]
 TRIAL = "bob-trial"
 PREPARE_PAUSE = 3.0  # poll interval while the cloud starts
 REGISTER_SECONDS, REGISTER_PAUSE = 900.0, 3.0
-STRAGGLER_SECONDS = 300.0  # after that, the test VM does without hosts that have not registered
+STRAGGLER_SECONDS = 300.0  # after that, hosts that have not registered are not waited for
 # Long enough for a running build to finish: a second build would delete its incomplete image.
 IMAGE_SECONDS = defaults.HOST_SECONDS + defaults.UPLOAD_SECONDS
 
 
 def prepare(context: Context, cloud: Cloud, say: Say) -> bool:
     """Wait until the cloud can run a VM; return whether guests need software checksums."""
-    _await_hypervisor(cloud, say)
+    _await_hypervisors(cloud, context.consul().catalog.passing_nodes("compute"), say)
     _, software_checksums = ready(context, cloud, say)
     image_by_host(context, cloud, say)
     defaults.lift_quota(cloud, volumes=access.has(cloud, access.VOLUMES))
@@ -63,8 +63,6 @@ def try_one(context: Context, login: Login, say: Say) -> float:
         request = launch.LaunchRequest(
             (TRIAL,), size, (Nic(network),), key, software_checksums=software_checksums
         )
-        # A host that was up before may be restarting, and new ones may not have registered yet.
-        _await_hypervisor(cloud, say, _nodes_of(context, "compute"))
         (server,) = launch.start(cloud, request, image, launch.check(cloud, request, say))
         try:
             machine = launch.await_running(cloud, server, request, say)
@@ -74,16 +72,17 @@ def try_one(context: Context, login: Login, say: Say) -> float:
     return time.monotonic() - began
 
 
-def _await_hypervisor(cloud: Cloud, say: Say, expected: Iterable[str] = ()) -> None:
+def _await_hypervisors(cloud: Cloud, expected: frozenset[str], say: Say) -> None:
     """Wait for a usable hypervisor, and for a limited time for all `expected` ones.
 
-    nova-compute registers some time after it starts.
+    nova-compute registers some time after it starts. One usable host is not enough: it may be an
+    old one that is about to restart.
     """
-    patience, wanted = Deadline(STRAGGLER_SECONDS), frozenset(expected)
+    patience = Deadline(STRAGGLER_SECONDS)
 
     def registered() -> bool:
         rooms = [each for each in room.look(cloud) if each.largest.cores]
-        missing = wanted - {each.host.partition(".")[0] for each in rooms}
+        missing = expected - {each.host.partition(".")[0] for each in rooms}
         return any(not each.closed for each in rooms) and (not missing or patience.passed())
 
     say("waiting for the hosts to register with Nova")
@@ -126,17 +125,12 @@ def _prepare(context: Context, login: Login, over: Event) -> None:
     for make, needs in ((image, ("keystone", "glance")), (network, ("compute",))):
         while not over.wait(PREPARE_PAUSE):
             try:
-                if all(_nodes_of(context, service) for service in needs):
+                if all(map(context.consul().catalog.passing_nodes, needs)):
                     with connected(login()) as cloud:
                         make(cloud)
                     break
             except (BobError, OSError) as error:
                 fault.failed(error)
-
-
-def _nodes_of(context: Context, service: str) -> set[str]:
-    """Return the nodes on which the service passes its checks."""
-    return {each.node for each in context.consul().catalog.service(service) if each.passing}
 
 
 def ready(context: Context, cloud: Cloud, say: Say) -> tuple[list[networks.Network], bool]:

@@ -282,6 +282,10 @@ class Catalog(Calls):
         _, entries = self._reads(stale).health.service(name)
         return tuple(_instance(entry) for entry in entries)
 
+    def passing_nodes(self, service: str) -> frozenset[str]:
+        """Return the nodes on which an instance of the service passes its checks."""
+        return frozenset(each.node for each in self.service(service) if each.passing)
+
     def node_checks(self, node: str, *, stale: bool = False) -> tuple[Check, ...]:
         """List a node's checks, including those of its services."""
         _, found = self._reads(stale).health.node(node)

@@ -45,7 +45,7 @@ class MoveNamespaces(Step[OperationContext]):
         try:
             self.wait_until_done(context, Deadline(RECOVERY_SECONDS, deadline.clock))
         except DeadlinePassed:
-            host, healthy = context.target, sense.passing(context.consul)
+            host, healthy = context.target, context.consul.catalog.passing_nodes(sense.SERVICE)
             if not healthy > {host}:
                 where = "any other host" if host in healthy else host
                 self.warnings = tuple(

@@ -34,15 +34,11 @@ def status(consul: Consul) -> Status:
     return Status.parse({each.key: each.value for each in consul.kv.list(STATUS)})
 
 
-def passing(consul: Consul, service: str = SERVICE) -> set[str]:
-    """Return the hosts on which a service is healthy."""
-    return {each.node for each in consul.catalog.service(service) if each.passing}
-
-
 def hosts(consul: Consul, silent: Lasting[str], now: float) -> dict[str, Host]:
     """Describe each node."""
-    specs, reporting = ClusterRecords(consul).nodes(), passing(consul)
-    lost, usable = silent(specs.keys() - reporting, now), reporting & passing(consul, "compute")
+    specs, reporting = ClusterRecords(consul).nodes(), consul.catalog.passing_nodes(SERVICE)
+    lost = silent(specs.keys() - reporting, now)
+    usable = reporting & consul.catalog.passing_nodes("compute")
     return {
         name: Host(
             spec.zone,

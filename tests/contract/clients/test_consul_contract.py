@@ -60,6 +60,8 @@ def test_the_node_is_in_gossip_and_in_the_catalog(consul: Consul) -> None:
     (instance,) = consul.catalog.service("consul")
     assert instance.node == "host11"
     assert instance.passing
+    assert consul.catalog.passing_nodes("consul") == {"host11"}
+    assert consul.catalog.passing_nodes("nothing") == set()
     assert consul.catalog.serf_health("host11") == "passing"
     assert consul.catalog.serf_health("nobody") == ""
     assert {check.node for check in consul.catalog.checks(stale=True)} == {"host11"}

@@ -217,7 +217,7 @@ def test_a_nova_that_hangs_does_not_keep_the_leader_from_looking(scene: Scene) -
         answer.wait(60)
         return look(host)
 
-    nova.look = slow  # type: ignore[method-assign]
+    nova.look = slow
     evacuating = Evacuating(server.leading, lambda: nova, scene.time.now)
     elect(scene, server)
     run(scene, server, lambda: scene.record("h1").stage is Stage.UNFENCING)
@@ -282,4 +282,4 @@ def test_another_login_is_used_at_once(scene: Scene) -> None:
     run(scene, server, lambda: bool(old.looked), evacuating)
     login[0] = new
     run(scene, server, lambda: scene.leases["h1"].phase is Phase.OPEN, evacuating)
-    assert scene.order("h1") is not None and scene.order("h1").wish is Command.OPEN  # type: ignore[union-attr]
+    assert scene.order("h1").wish is Command.OPEN

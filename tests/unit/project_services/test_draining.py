@@ -36,7 +36,7 @@ def drain(world):
 
 def test_it_waits_for_a_service_that_is_restarting(world, monkeypatch):
     status, back = sense.status, world.clock.now() + 60
-    monkeypatch.setattr(sense, "passing", lambda _: {*"b"})
+    monkeypatch.setattr(world.consul.catalog, "passing_nodes", lambda _: {*"b"})
 
     def later(consul):
         if world.clock.now() >= back:
@@ -49,12 +49,12 @@ def test_it_waits_for_a_service_that_is_restarting(world, monkeypatch):
 
 @pytest.mark.parametrize(("healthy", "where"), [("bc", "a"), ("a", "any other host")])
 def test_a_broken_service_is_a_warning(world, monkeypatch, healthy, where):
-    monkeypatch.setattr(sense, "passing", lambda _: {*healthy})
+    monkeypatch.setattr(world.consul.catalog, "passing_nodes", lambda _: {*healthy})
     assert drain(world) == (f"the web did not fail over: netns is not healthy on {where}",)
 
 
 def test_it_fails_if_healthy_services_do_not_fail_over(world, monkeypatch):
-    monkeypatch.setattr(sense, "passing", lambda _: {*"ab"})
+    monkeypatch.setattr(world.consul.catalog, "passing_nodes", lambda _: {*"ab"})
     with pytest.raises(DeadlinePassed, match="it still runs the web"):
         drain(world)
 
