@@ -244,7 +244,7 @@ def behind_router(cloud: Cloud, key: str) -> Iterator[tuple[dict[str, Any], str]
     host = await_true(lambda: _router_host(api, router), what="the router works", deadline=LONG)
     elsewhere = next(node.name for node in cloud.lab.sandbox.nodes if node.name != host)
     server = api.compute.create_server(
-        name="inside", image_id=defaults.find_image(api, defaults.IMAGE).id,
+        name="inside", image_id=defaults.find_image(api, defaults.own_image(api)).id,
         key_name=defaults.ensure_key(api, Path(f"{key}.pub").read_text()),
         flavor_id=defaults.ensure_size(api, defaults.Size(1, 512, 4)).id,
         networks=[{"uuid": network.id}], security_groups=[{"name": defaults.ensure_group(api)}],
