@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any, Protocol
 
 from pydantic import BaseModel, ConfigDict, ValidationError
@@ -56,6 +57,10 @@ class Task(BaseModel):
     error: str = ""
     retry: bool = False
     result: dict[str, Any] = {}
+
+
+class NodeBusy(DeadlinePassed, Temporary):
+    """A task has timed out after it was queued behind another one, so the step is retried."""
 
 
 class Leader(Protocol):
@@ -144,11 +149,8 @@ class Tasks:
         Tolerates a brief outage of the local Consul agent, since the task may run on this node.
         """
         key = self._key(node, step)
-        quiet, told = Deadline(QUIET_SECONDS, deadline.clock), False
+        quiet, told, ahead = Deadline(QUIET_SECONDS, deadline.clock), False, ""
         while True:
-            if quiet.passed() and not told:
-                told = True
-                self._say(f"waiting for {node}")
             entry = self._get(key, deadline)
             if entry is None:
                 raise Conflict(f"{key} is gone")
@@ -158,11 +160,19 @@ class Tasks:
             if task.state is TaskState.FAILED:
                 failure = f"{node}: {task.error}"
                 raise Temporary(failure) if task.retry else Permanent(failure)
+            if quiet.passed():
+                quiet.renew()
+                if not told:
+                    told = True
+                    self._say(f"waiting for {node}")
+                if task.state is TaskState.PENDING and not ahead:
+                    ahead = self._running_on(node)
             if deadline.passed():
-                raise DeadlinePassed(
-                    f"{node}: {task.kind} is {task.state} after {deadline.seconds:.0f} s",
-                    cure=f"See journalctl -u bob-agent on {node}.",
-                )
+                late = f"{node}: {task.kind} is {task.state} after {deadline.seconds:.0f} s"
+                cure = f"See journalctl -u bob-agent on {node}."
+                if ahead:
+                    raise NodeBusy(f"{late}, because the node was busy with {ahead}", cure=cure)
+                raise DeadlinePassed(late, cure=cure)
             sleep(LOOK_SECONDS, deadline.clock)
 
     def give_up(self, node: str, step: str) -> None:
@@ -235,6 +245,14 @@ class Tasks:
                 if deadline.passed():
                     raise DeadlinePassed(str(error), cure=error.cure) from error
                 sleep(LOOK_SECONDS, deadline.clock)
+
+    def _running_on(self, node: str) -> str:
+        """Describe the task that a node is running, or return "". Nodes run one at a time."""
+        with suppress(Unreachable):
+            for task in map(self._read, self._consul.kv.list(f"{TASKS}{node}/")):
+                if task.state is TaskState.RUNNING:
+                    return f"{task.kind} for {task.operation}"
+        return ""
 
     def _keys(self) -> list[str]:
         return [key for key in self._consul.kv.keys(TASKS) if _operation(key) == self._operation]

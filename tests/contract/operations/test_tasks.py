@@ -115,8 +115,24 @@ def test_a_failed_task_tells_its_reason_and_is_handed_out_again(
 
 
 def test_a_silent_agent_costs_the_deadline(consul: Consul, tasks: Tasks, time: SimClock) -> None:
-    with pytest.raises(DeadlinePassed, match="n4: configure is pending after 5 s"):
+    with pytest.raises(DeadlinePassed, match="n4: configure is pending after 5 s") as raised:
         tasks.run("n4", "configure", "configure", deadline(time))
+    assert not isinstance(raised.value, Temporary)
+
+
+def test_a_task_that_was_queued_behind_another_operation_is_retried(consul, tasks, time):
+    tasks.start("n4", "configure", "configure")
+    answer(consul, TaskState.RUNNING)
+
+    def sleep(seconds):
+        time.advance(seconds)
+        if limit.left() < 2:  # the agent restarts before it takes the next task
+            answer(consul, TaskState.DONE)
+
+    limit = Deadline(10, Clock(now=time.now, sleep=sleep))
+    with pytest.raises(Temporary, match="busy with configure for op") as raised:
+        Tasks(consul, AlwaysLeads(), "op2", epoch=3).run("n4", "disks", "disks", limit)
+    assert isinstance(raised.value, DeadlinePassed)
 
 
 def test_who_does_not_lead_hands_nothing_out(consul: Consul) -> None:
