@@ -37,6 +37,10 @@ def add_hosts(cloud, file):
 
 def grow(cloud, file):
     inventory = add_hosts(cloud, file)
+    await_true(
+        lambda: sum(node["server"] for node in cloud.lab.status()["nodes"]) == 3,
+        what="three servers", deadline=3 * LONG, interval=5.0,
+    )  # fmt: skip
     del inventory["single_server"]
     inventory["nodes"][0]["disks"] = ["empty"]
     file.write_text(yaml.safe_dump(inventory | {"compute_ha": {}}))
