@@ -91,11 +91,11 @@ def old(without_orphans: None, tmp_path_factory: pytest.TempPathFactory) -> Iter
 
 
 def deploy_cloud(cloud: Cloud) -> None:
-    """Deploy with the release, whose last step, a test VM, does not wait for Placement."""
+    """Deploy with the release, whose last step, a test VM, does not wait for the hosts."""
     try:
         cloud.bob("deploy", "cloud", "--yes", seconds=2 * BUILD_SECONDS)
     except AssertionError as error:
-        if "has most with 0 cores" not in str(error):
+        if not re.search("has most with 0 cores|no host of the cloud runs", str(error)):
             raise
 
 
