@@ -195,7 +195,9 @@ class Keeper:
 
     def _run_jobs(self) -> float:
         spec, state = self._spec, self._state
-        jobs.sync(self._clients.nomad(), spec.id, state.members, [*map(int, state.retired)])
+        # All former members, since `bob restore` brings back the jobs of its backup.
+        former = {*range(1, state.last_member + 1)} - {each.number for each in state.members}
+        jobs.sync(self._clients.nomad(), spec.id, state.members, sorted(former))
         if surplus := state.retired if spec.removing else members.erasable(self.cluster):
             for number, host in surplus.items():
                 if host in self._facts.hosts:

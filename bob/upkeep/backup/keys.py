@@ -4,45 +4,30 @@ They may have been rotated since the backup. The agents have only the current on
 Consul must accept those and reject the old ones. This is done for each network before the next is
 restored, because a compute node that cannot renew its lease on any network kills its VMs.
 
-A restore does not roll back disks, so the records of Ceph and of database backups are preserved
-too. Neither does it bring back CAs that were rotated out.
-
-Until the restore completes, this state is kept in `before-restore.json` in the cluster's state
-directory.
+The records that `current` lists are preserved too. Until the restore completes, all this is kept in
+`before-restore.json` in the cluster's state directory.
 """
 
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from http import HTTPStatus
 
-from bob.clients.consul import Acl, Consul, KvEntry, Token
+from bob.clients.consul import Acl, Token
 from bob.clients.http import Refused
 from bob.errors import Permanent, Temporary, UsageError
-from bob.keys import (
-    AGENT_CAS,
-    BACKUPS,
-    CA_CERTIFICATES,
-    CA_KEYS,
-    CA_ROTATION_KEY,
-    CEPH_KEYS,
-    CLUSTER_KEY,
-    NEXT_CAS,
-    SECRETS_KEY,
-    STORAGE,
-    STORAGE_REPORT_KEY,
-)
+from bob.keys import AGENT_CAS, CLUSTER_KEY, LEADER_KEY, SECRETS_KEY
 from bob.paths import read_private
 from bob.provision.access import consul_access, workload_access
 from bob.provision.certificates import KeyPair
 from bob.provision.renewing import outdated_accessors
 from bob.provision.secrets import Secrets, dump, parse
-from bob.state.backups import Backups
 from bob.state.cluster_records import ClusterRecords
 from bob.state.operator_context import Context
 from bob.state.operator_refresh import merged_secrets
 from bob.state.view import SERVER
-from bob.storage import record as storage
+from bob.upkeep.backup import current
 from bob.upkeep.recover.context import inventory_of
 from bob.waiting import wait_for
 from inventory import Cluster, NetworkName
@@ -66,8 +51,7 @@ def before(context: Context, last_index: int) -> tuple[Cluster, Secrets, bytes]:
     }
     kv = context.management().kv
     entries = {key: kv.get(key) for key in found}
-    management = context.management()
-    for record in (*_records_of_disks(management), *_records_of_cas(management)):
+    for record in current.records(context.management()):
         entries[record.key], found[record.key] = record, record.value.decode()
     try:
         kept = json.loads(read_private(path) or b"{}")
@@ -91,43 +75,63 @@ def before(context: Context, last_index: int) -> tuple[Cluster, Secrets, bytes]:
     return inventory, secrets, json.dumps(kept).encode()
 
 
-def _records_of_disks(consul: Consul) -> list[KvEntry]:
-    """List the records of Ceph and of database backups. A reinstalled cluster has none."""
-    found = [e for e in consul.kv.list(BACKUPS) if Backups.model_validate(e.json()).backups]
-    if (known := storage.stored(consul)) and known.founded:
-        records = [each for each in consul.kv.list(STORAGE) if each.key != STORAGE_REPORT_KEY]
-        found += [*reversed(records), *consul.kv.list(CEPH_KEYS)]  # shards before their record
-    return found
+def _saved(document: bytes, *, of_projects: bool) -> dict[str, str]:
+    return {
+        key: kept["content"]
+        for key, kept in json.loads(document).items()
+        if key not in (CLUSTER_KEY, SECRETS_KEY)
+        and key.startswith(current.OF_PROJECTS) == of_projects
+    }
 
 
-def _records_of_cas(consul: Consul) -> list[KvEntry]:
-    """List the CAs to keep. A reinstalled cluster takes the services' CAs from the backup."""
-    prefixes = [*AGENT_CAS.values()]
-    if consul.kv.get(CA_ROTATION_KEY):
-        prefixes += [CA_KEYS, CA_CERTIFICATES, NEXT_CAS, CA_ROTATION_KEY]
-    return [entry for prefix in prefixes for entry in consul.kv.list(prefix)]
+def keep_projects(context: Context, document: bytes) -> None:
+    """Write back the records of environments and Kubernetes that `before` saved. Idempotent.
+
+    Call this right after the snapshot is restored. It first ends the robot's term, so that nothing
+    that the robot has derived from the old records is written later.
+    """
+    if not (records := _saved(document, of_projects=True)):
+        return
+    consul = context.management()
+
+    def write() -> None:
+        if (lock := consul.kv.get(LEADER_KEY)) and lock.session:
+            consul.session.destroy(lock.session)
+        for key, content in records.items():
+            consul.kv.put(key, content)
+
+    _retry(write, "the current records of projects on mgmt")
 
 
 def keep_records(context: Context, document: bytes) -> None:
     """Write back the disk and CA records that `before` saved. Idempotent."""
-    records = {
-        key: kept["content"]
-        for key, kept in json.loads(document).items()
-        if key not in (CLUSTER_KEY, SECRETS_KEY)
-    }
+    records = _saved(document, of_projects=False)
+
+    def write() -> None:
+        for key, content in records.items():
+            context.management().kv.put(key, content)
+        if bundle := records.get(f"{AGENT_CAS['nomad']}.pem"):
+            workloads = workload_access(KeyPair(bundle.encode(), b""))
+            context.management().acl.ensure_auth_method(workloads.auth_method)
+
+    _retry(write, "the current disk records on mgmt")
+
+
+def _retry(write: Callable[[], None], what: str) -> None:
+    """Repeat a write until the restored Consul takes it. Raises `DeadlinePassed`."""
 
     def written() -> bool:
         try:
-            for key, content in records.items():
-                context.management().kv.put(key, content)
-            if bundle := records.get(f"{AGENT_CAS['nomad']}.pem"):
-                workloads = workload_access(KeyPair(bundle.encode(), b""))
-                context.management().acl.ensure_auth_method(workloads.auth_method)
+            write()
         except Temporary:
             return False
+        except Refused as refusal:
+            if refusal.status != HTTPStatus.FORBIDDEN:
+                raise
+            return False  # a new leader has not created the management token yet
         return True
 
-    wait_for(written, what="the current disk records on mgmt", deadline=SECONDS)
+    wait_for(written, what=what, deadline=SECONDS)
 
 
 def some_are_old(context: Context, present: Cluster, secrets: Secrets) -> bool:
@@ -151,19 +155,8 @@ def keep_present(
     `present` and `secrets` date from before the restore. Call this for mgmt first, because it holds
     the cluster's records.
     """
-
-    def kept() -> bool:
-        try:
-            _keep(context, network, present, secrets)
-        except Temporary:
-            return False
-        except Refused as refusal:
-            if refusal.status != HTTPStatus.FORBIDDEN:
-                raise
-            return False  # a new leader has not created the management token yet
-        return True
-
-    wait_for(kept, what=f"the current tokens on {network.value}", deadline=SECONDS)
+    what = f"the current tokens on {network.value}"
+    _retry(lambda: _keep(context, network, present, secrets), what)
 
 
 def _keep(context: Context, network: NetworkName, present: Cluster, known: Secrets) -> None:

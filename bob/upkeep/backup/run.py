@@ -112,7 +112,9 @@ def restore(
             if name in parts:
                 say(f"restoring {name.removesuffix(content.SNAPSHOT_ENDING)}")
                 put_back(operator, parts[name], Deadline(RAFT_SECONDS))
-            if network := content.network_of(name):
+            if (network := content.network_of(name)) is NetworkName.MGMT:
+                keys.keep_projects(context, document)
+            if network:
                 say(f"reapplying every agent's ACLs on {network.value}")
                 keys.keep_present(context, network, present, secrets)
             if network is NetworkName.MGMT:

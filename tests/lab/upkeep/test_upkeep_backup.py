@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import stat
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
 
+from bob.environments import record
+from bob.keys import ENVIRONMENTS
 from tests.lab.end_state import consul, nomad
 from tests.lab.harness import LONG, Lab, await_true
 from tests.lab.upkeep_site import (
@@ -31,7 +34,10 @@ def test_a_backup_brings_back_what_was_deleted_and_keeps_what_was_rotated(
     wrong.write_text("another passphrase\n")
     with_good = (str(file), "--passphrase-file", str(good))
     consul(three).kv.put("test/kept", "yes")
+    expires = time.time() + 60
+    put_environment(three, expires)
     three.bob("backup", *with_good)
+    extended = put_environment(three, expires + 86400)
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     content = file.read_bytes()
     assert not any(word.encode() in content for word in (*values(three), "sleeper", "test/kept"))
@@ -53,6 +59,7 @@ def test_a_backup_brings_back_what_was_deleted_and_keeps_what_was_rotated(
     identity.write_text(own)
     assert consul(three).kv.get("test/kept") is None
 
+    await_true(lambda: time.time() > expires, what="the old expiry", deadline=DEADLINE)
     three.bob("restore", *with_good, "--yes", "--accept", "data-loss")
     kept = consul(three).kv.get("test/kept")
     assert kept is not None
@@ -61,6 +68,8 @@ def test_a_backup_brings_back_what_was_deleted_and_keeps_what_was_rotated(
     await_rest(three)
     three.bob("maintain", "n3", "--yes")
     three.bob("maintain", "n3", "--off", "--yes")
+    assert record.listed(consul(three)) == [extended]
+    consul(three).kv.delete(ENVIRONMENTS + extended.name)
 
     fresh = three.environment | {"BOB_STATE": str(tmp_path / "fresh")}
     for words in (("restore", *with_good), ("status",)):
@@ -71,6 +80,14 @@ def test_a_backup_brings_back_what_was_deleted_and_keeps_what_was_rotated(
     assert three.sandbox.name in ran.stdout
     made = tmp_path / "fresh" / "clusters" / three.sandbox.name / "secrets.json"
     assert stat.S_IMODE(made.stat().st_mode) == 0o600
+
+
+def put_environment(lab: Lab, expires: float) -> record.Environment:
+    """Only its record, which the robot marks as `removing` before it calls OpenStack."""
+    empty = {"images": (), "server": {}, "flavor": {}, "public_key": ""}
+    made = record.Environment(name="trial", id="1", expires=expires, **empty)
+    consul(lab).kv.put(ENVIRONMENTS + made.name, made.model_dump_json())
+    return made
 
 
 def values(lab: Lab) -> list[str]:

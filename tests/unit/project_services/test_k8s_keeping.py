@@ -134,3 +134,11 @@ def test_a_controller_gets_each_stage_of_a_ca_rotation_at_once(monkeypatch):
         consul.kv.put(CA_CERTIFICATES + INTERNAL_CA, ca)
         watcher.step()
     assert given == ["old", "old new", "new"]
+
+
+def test_the_jobs_of_all_former_members_are_purged(monkeypatch):
+    monkeypatch.setattr(keeping.jobs, "sync", sync := Mock())
+    state = (cluster := running()).state
+    members = [replace(each, number=2 * each.number) for each in state.members]
+    keeper_of(replace(cluster, state=replace(state, members=members, last_member=6)))._run_jobs()
+    assert sync.call_args.args[-1] == [1, 3, 5]
