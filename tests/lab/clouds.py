@@ -62,6 +62,8 @@ class Cloud:
     """A cluster with services; `lab` runs the operator's commands."""
 
     lab: Lab
+    retries: int = 0
+    """How often OpenStack's client repeats a request that got status 503."""
 
     @property
     def shared(self) -> str:
@@ -130,6 +132,7 @@ class Cloud:
             region_name=given["OS_REGION_NAME"],
             cacert=given.get("OS_CACERT"),
             connect_retries=5,  # the entry's address may move while its host is busy
+            status_code_retries=self.retries,
         )
 
     def ask_instance(self, instance: ServiceInstance, path: str, headers: dict[str, str]) -> str:
@@ -229,8 +232,11 @@ def new_key(folder: Path) -> str:
 
 
 @contextmanager
-def behind_router(cloud: Cloud, key: str) -> Iterator[tuple[dict[str, Any], str]]:
-    """A virtual machine with a floating address, and the host of its router, which is another."""
+def behind_router(
+    cloud: Cloud, key: str, upgraded: Cloud | None = None
+) -> Iterator[tuple[dict[str, Any], str]]:
+    """Yield a VM with a floating IP, and its router's host, which is another. `upgraded` removes
+    the VM if the block upgrades Bob."""
     api = cloud.openstack()
     outside = defaults.find_network(api)
     network = api.network.create_network(name="office")
@@ -241,7 +247,9 @@ def behind_router(cloud: Cloud, key: str) -> Iterator[tuple[dict[str, Any], str]
         name="office", external_gateway_info={"network_id": outside.id}
     )
     api.network.add_interface_to_router(router, subnet_id=subnet.id)
-    host = await_true(lambda: _router_host(api, router), what="the router works", deadline=LONG)
+    host = await_true(
+        lambda: _router_host(api, router), what="the router works", deadline=LONG, interval=2.0
+    )
     elsewhere = next(node.name for node in cloud.lab.sandbox.nodes if node.name != host)
     server = api.compute.create_server(
         name="inside", image_id=defaults.find_image(api, defaults.own_image(api)).id,
@@ -256,7 +264,7 @@ def behind_router(cloud: Cloud, key: str) -> Iterator[tuple[dict[str, Any], str]
     machine = {"address": floating.floating_ip_address}
     await_true(lambda: said(machine, key, "hostname"), what="it answers", deadline=2 * LONG)
     yield machine, host
-    cloud.bob("vm", "rm", "inside", "--yes")
+    (upgraded or cloud).bob("vm", "rm", "inside", "--yes")
     api.network.delete_ip(floating)
     api.network.remove_interface_from_router(router, subnet_id=subnet.id)
     api.network.delete_router(router)

@@ -82,7 +82,7 @@ def old(without_orphans: None, tmp_path_factory: pytest.TempPathFactory) -> Iter
         for file in (lab.packages / "jobs" / name / "service.yaml" for name in SINGLE):
             file.write_text(re.sub(r"(?m)^count: .*", "count: 1", file.read_text()))
         lab.bob("init", "-f", write_inventory(lab), "--yes")
-        cloud = Cloud(lab)
+        cloud = Cloud(lab, retries=6)  # the release takes a busy API out of its load balancer
         deploy_cloud(cloud)
         cloud.bob("deploy", "cinder", "barbican", "--yes", seconds=2 * BUILD_SECONDS)
         for name in SINGLE:
@@ -116,7 +116,7 @@ def write_inventory(lab: Lab, **more: str) -> str:
 @pytest.fixture(scope="module")
 def used(old: Cloud, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Used]:
     key, cloud = new_key(tmp_path_factory.mktemp("key")), Cloud(Lab(old.lab.sandbox, old.lab.state))
-    with behind_router(old, key) as (vm, _):
+    with behind_router(old, key, cloud) as (vm, _):
         api = old.openstack()
         volume = api.create_volume(size=1, wait=True, timeout=LONG)
         api.attach_volume(api.compute.find_server("inside"), volume, wait=True, timeout=LONG)
