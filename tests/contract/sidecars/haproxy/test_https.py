@@ -325,3 +325,19 @@ def test_failed_logins_are_limited_by_address_but_never_for_services(balancer, s
             assert [post(bad) for _ in range(60)].count(bad) in range(50, 56)
             assert post(good, source="127.0.0.3") == good
             assert post(good, int(balancer.environment["NOMAD_PORT_internal"])) == good
+
+
+@pytest.mark.parametrize("headers", [{}, {"User-Agent": "keystonemiddleware"}])
+def test_only_the_s3_gateway_keeps_no_idle_connection_to_keystone(balancer, headers):
+    """The gateway sends no User-Agent."""
+    internal = int(balancer.environment["NOMAD_PORT_internal"])
+    how = {"timeout": SECONDS, "context": ssl._create_unverified_context()}
+    with instance(balancer.directory) as port:
+        register(balancer.consul, "keystone", "127.0.0.1", port, ROUTED)
+        with (
+            balancer.running(),
+            closing(http.client.HTTPSConnection("127.0.0.1", internal, **how)) as connection,
+        ):
+            connection.request("POST", "/keystone/200", headers=headers)
+            answer = connection.getresponse()
+            assert (answer.status, answer.will_close) == (200, not headers)
