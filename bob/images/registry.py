@@ -19,8 +19,10 @@ from bob.errors import Permanent, Temporary, UsageError
 from bob.images.manifest import MANIFEST_TYPE, PACKAGE_LABEL
 from bob.provision import nomad_config
 from bob.provision.agents import NOMAD_CONFIG_DIR
+from bob.waiting import sleep
 
 CONNECT_SECONDS, READ_SECONDS = 5.0, 60.0  # on a busy disk, hashing a layer takes seconds
+RETRY_SECONDS = (0.1, 0.3, 1.0, 3.0)  # back-off for a read that gets status 500
 PAGE = 100  # repositories or tags per request
 _MANIFEST_TYPES = (MANIFEST_TYPE, "application/vnd.oci.image.manifest.v1+json")
 _DIGEST = "Docker-Content-Digest"
@@ -173,11 +175,23 @@ class Registry:
         """Send a request to `place`, which is a path or a URL returned by the registry.
 
         Raises `Temporary` on a connection or server error, and `Permanent` on any other error
-        status not in `accept`.
+        status not in `accept`. Reads are retried on status 500: docker-registry rewrites its link
+        files in place, and fails a read that overlaps with a push of the same image.
         """
         url = urljoin(self._url, place)
+        answer = self._send(method, url, **arguments)
+        for pause in RETRY_SECONDS if method in ("GET", "HEAD") else ():
+            if answer.status_code != HTTPStatus.INTERNAL_SERVER_ERROR:
+                break
+            sleep(pause)
+            answer = self._send(method, url, **arguments)
+        if answer.ok or answer.status_code in accept:
+            return answer
+        raise _refusal(self.name, f"{method} {url}", answer)
+
+    def _send(self, method: str, url: str, **arguments: Any) -> requests.Response:
         try:
-            answer = self._session.request(
+            return self._session.request(
                 method, url, timeout=(CONNECT_SECONDS, READ_SECONDS), **arguments
             )
         except requests.RequestException as error:
@@ -186,9 +200,6 @@ class Registry:
                 cure="Check that it is running and that its address is correct; `bob sandbox "
                 "status` shows a sandbox's.",
             ) from error
-        if answer.ok or answer.status_code in accept:
-            return answer
-        raise _refusal(self.name, f"{method} {url}", answer)
 
 
 def _refusal(registry: str, what: str, answer: requests.Response) -> Permanent | Temporary:

@@ -7,6 +7,7 @@ import json
 import os
 import ssl
 import threading
+import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
@@ -19,6 +20,7 @@ from sidecars.runtime.log import LOG
 REPOSITORIES = "docker/registry/v2/repositories"  # docker-registry's on-disk layout
 SILENT_SECONDS = 3.0  # a peer that does not respond within this time is skipped
 COPY_SECONDS = 60.0  # socket timeout when downloading or uploading an image
+WRITE_SECONDS = 60.0  # a link that stays empty this long is damaged, not being written
 MANIFESTS = ", ".join(
     (
         "application/vnd.docker.distribution.manifest.v2+json",
@@ -51,16 +53,22 @@ class Lack(NamedTuple):
 
 
 def held(data: Path) -> dict[str, Held]:
-    """List the images and tags in a data directory, by repository."""
+    """List the images and tags in a data directory, by repository.
+
+    docker-registry rewrites links in place, so a link is empty during a push, and stays empty after
+    a crash or on a full disk. A damaged tag is omitted, so that it is copied again. A tag that is
+    being written has an empty digest, so that a peer's older tag does not replace it.
+    """
     root, found = data / REPOSITORIES, {}
     for place, folders, _ in os.walk(root):
         manifests = Path(place, "_manifests")
         if manifests.name in folders:
             images = (link.read_text() for link in manifests.glob("revisions/*/*/link"))
-            tags = {
-                link.parts[-3]: [link.read_text(), link.stat().st_mtime]
-                for link in manifests.glob("tags/*/current/link")
-            }
+            tags = {}
+            for link in manifests.glob("tags/*/current/link"):
+                digest, since = link.read_text(), link.stat().st_mtime
+                if digest or time.time() - since < WRITE_SECONDS:
+                    tags[link.parts[-3]] = [digest, since]
             name = str(Path(place).relative_to(root))
             found[name] = Held(images=sorted(filter(None, images)), tags=tags)
         folders[:] = [name for name in folders if not name.startswith("_")]
@@ -76,7 +84,7 @@ def lacking(mine: Mapping[str, Held], theirs: Mapping[str, Held]) -> Iterator[La
                 yield Lack(repository, digest)
         for tag, (digest, since) in there["tags"].items():
             known, known_since = here["tags"].get(tag, ("", 0.0))
-            if known != digest and known_since < since:
+            if digest and known != digest and known_since < since:
                 yield Lack(repository, digest, tag, since)
 
 
@@ -137,7 +145,8 @@ class Copier:
 
     def _blob(self, repository: str, digest: str, source: Place) -> None:
         base = f"/v2/{quote(repository)}/blobs"
-        with self.own.ask("HEAD", f"{base}/{digest}", accept=(404,)) as answer:
+        # Status 500 means that the layer's link is empty. Adding the layer again repairs it.
+        with self.own.ask("HEAD", f"{base}/{digest}", accept=(404, 500)) as answer:
             if answer.status == http.HTTPStatus.OK:
                 return
         with self.own.ask("POST", f"{base}/uploads/{self._elsewhere(digest)}") as answer:

@@ -13,12 +13,14 @@ from pathlib import Path
 import pytest
 import requests
 
+from bob.errors import Temporary
 from bob.images.manifest import MANIFEST_TYPE, digest_of
 from bob.images.registry import Registry, Trust
 from bob.provision.certificates import KeyPair, LeafRequest, create_authority, issue
 from bob.sandbox import registry as sandbox_registry
 from bob.services.catalogue.scripts import script
 from bob.waiting import sleep, wait_for
+from sidecars.registry.copies import REPOSITORIES, WRITE_SECONDS
 from tests.contract.clients.loopback_agents import free_ports, running
 
 HOSTS = ("127.0.0.2", "127.0.0.3")
@@ -70,6 +72,9 @@ class Site:
         folder = self.home / host
         trust = Trust(folder / "ca.pem", folder / "agent.pem", folder / "agent-key.pem")
         return Registry(f"https://{host}:{self.push}", "registry.service.consul:8595", trust)
+
+    def links(self, host: str) -> list[Path]:
+        return list((self.home / host / "data" / REPOSITORIES).glob("**/link"))
 
     def health(self, host: str) -> tuple[int, str]:
         try:
@@ -147,6 +152,42 @@ def test_an_instance_at_rest_is_told_of_a_new_image(site: Site) -> None:
             lambda: site.registry(second).digest("bob/web", image) == image,
             what="the other has it too", deadline=SECONDS,
         )  # fmt: skip
+
+
+def test_a_lookup_that_overlaps_with_a_push_is_retried(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host = HOSTS[0]
+    with site.start(host):
+        site.await_healthy(host)
+        registry = site.registry(host)
+        image = put(registry, "bob/web", "text")
+        for link in site.links(host):
+            link.write_text("")
+        monkeypatch.setattr("bob.images.registry.sleep", lambda _: None)
+        with pytest.raises(Temporary, match=": 500"):
+            registry.digest("bob/web", image)
+        monkeypatch.setattr("bob.images.registry.sleep", lambda _: put(registry, "bob/web", "text"))
+        assert registry.digest("bob/web", image) == image
+
+
+def test_links_emptied_by_a_crash_are_repaired_from_a_peer(site: Site) -> None:
+    first, second = HOSTS
+    with site.start(first):
+        site.await_healthy(first)
+        image = put(site.registry(first), "bob/web", "text")
+        with site.start(second):
+            site.await_healthy(second)
+        crashed = datetime.now(UTC).timestamp() - WRITE_SECONDS
+        for link in site.links(first):
+            os.utime(link, (crashed - 1, crashed - 1))
+        for link in site.links(second):
+            link.write_text("")
+            os.utime(link, (crashed, crashed))
+        with site.start(second):
+            site.await_healthy(second)
+            assert site.registry(second).digest("bob/web", "bookworm") == image
+            assert site.registry(second).has_blob("bob/web", digest_of(b"text"))
 
 
 def test_pulls_and_pushes_need_a_certificate_of_the_cluster(

@@ -34,6 +34,12 @@ def has(*images: str, **tags: tuple[str, float]) -> dict[str, Held]:
             has("a", "b", new=("a", 5)), has("a", "b", new=("b", 4)), [],
             id="a tag that was moved here",
         ),
+        pytest.param(
+            has("a", new=("a", 5)), has("a", new=("", 6)), [], id="a tag being written there"
+        ),
+        pytest.param(
+            has("a", new=("", 6)), has("a", new=("a", 5)), [], id="a tag being written here"
+        ),
     ],
 )  # fmt: skip
 def test_what_is_copied(mine: dict[str, Held], theirs: dict[str, Held], copied: list[Lack]) -> None:
