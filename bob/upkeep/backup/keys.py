@@ -4,8 +4,8 @@ They may have been rotated since the backup. The agents have only the current on
 Consul must accept those and reject the old ones. This is done for each network before the next is
 restored, because a compute node that cannot renew its lease on any network kills its VMs.
 
-The records that `current` lists are preserved too. Until the restore completes, all this is kept in
-`before-restore.json` in the cluster's state directory.
+What `current` and `retention` list is preserved too. Until the restore completes, all this is kept
+in `before-restore.json` in the cluster's state directory.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from bob.state.cluster_records import ClusterRecords
 from bob.state.operator_context import Context
 from bob.state.operator_refresh import merged_secrets
 from bob.state.view import SERVER
-from bob.upkeep.backup import current
+from bob.upkeep.backup import current, retention
 from bob.upkeep.recover.context import inventory_of
 from bob.waiting import wait_for
 from inventory import Cluster, NetworkName
@@ -53,6 +53,8 @@ def before(context: Context, last_index: int) -> tuple[Cluster, Secrets, bytes]:
     entries = {key: kv.get(key) for key in found}
     for record in current.records(context.management()):
         entries[record.key], found[record.key] = record, record.value.decode()
+    for key, setting in retention.settings(context.management()).items():
+        entries[key], found[key] = setting, setting.value.decode() if setting else ""
     try:
         kept = json.loads(read_private(path) or b"{}")
         if kept:
@@ -75,22 +77,19 @@ def before(context: Context, last_index: int) -> tuple[Cluster, Secrets, bytes]:
     return inventory, secrets, json.dumps(kept).encode()
 
 
-def _saved(document: bytes, *, of_projects: bool) -> dict[str, str]:
-    return {
-        key: kept["content"]
-        for key, kept in json.loads(document).items()
-        if key not in (CLUSTER_KEY, SECRETS_KEY)
-        and key.startswith(current.OF_PROJECTS) == of_projects
-    }
+def _saved(document: bytes, wanted: Callable[[str], bool]) -> dict[str, str]:
+    return {key: kept["content"] for key, kept in json.loads(document).items() if wanted(key)}
 
 
-def keep_projects(context: Context, document: bytes) -> None:
-    """Write back the records of environments and Kubernetes that `before` saved. Idempotent.
+def prevent_deletions(context: Context, document: bytes) -> None:
+    """Write back the retention, environments and Kubernetes records of `before`. Idempotent.
 
     Call this right after the snapshot is restored. It first ends the robot's term, so that nothing
     that the robot has derived from the old records is written later.
     """
-    if not (records := _saved(document, of_projects=True)):
+    records = _saved(document, lambda key: key.startswith(current.OF_PROJECTS))
+    settings = _saved(document, lambda key: key.startswith(retention.PREFIXES))
+    if not (records or settings):
         return
     consul = context.management()
 
@@ -99,13 +98,17 @@ def keep_projects(context: Context, document: bytes) -> None:
             consul.session.destroy(lock.session)
         for key, content in records.items():
             consul.kv.put(key, content)
+        retention.reapply(consul, settings)
 
-    _retry(write, "the current records of projects on mgmt")
+    _retry(write, "the current retention and records of projects on mgmt")
 
 
 def keep_records(context: Context, document: bytes) -> None:
     """Write back the disk and CA records that `before` saved. Idempotent."""
-    records = _saved(document, of_projects=False)
+    others = (*current.OF_PROJECTS, *retention.PREFIXES)
+    records = _saved(
+        document, lambda key: key not in (CLUSTER_KEY, SECRETS_KEY) and not key.startswith(others)
+    )
 
     def write() -> None:
         for key, content in records.items():

@@ -113,7 +113,7 @@ def restore(
                 say(f"restoring {name.removesuffix(content.SNAPSHOT_ENDING)}")
                 put_back(operator, parts[name], Deadline(RAFT_SECONDS))
             if (network := content.network_of(name)) is NetworkName.MGMT:
-                keys.keep_projects(context, document)
+                keys.prevent_deletions(context, document)
             if network:
                 say(f"reapplying every agent's ACLs on {network.value}")
                 keys.keep_present(context, network, present, secrets)

@@ -51,7 +51,7 @@ def restore(consul, tmp_path, monkeypatch):
         *_, document = keys.before(context, 0)
         for key in PRESENT:
             consul.kv.put(key, OLD)
-        keys.keep_projects(context, document)
+        keys.prevent_deletions(context, document)
         keys.keep_records(context, document)
         found = sorted(map(consul.kv.get, PRESENT), key=lambda each: each.modify_index)
         return {each.key: each.value for each in found if each.value != OLD}
