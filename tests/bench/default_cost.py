@@ -35,7 +35,7 @@ def gauging():
 
     def sample():
         began = time.thread_time()
-        sorted(map(str, range(50_000)))
+        sum(n * n for n in range(100_000))  # no large allocation: its cost depends on the heap
         samples.append(time.thread_time() - began)
 
     with repeated(sample, 3.0):
