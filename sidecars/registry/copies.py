@@ -7,7 +7,6 @@ import json
 import os
 import ssl
 import threading
-import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
@@ -15,12 +14,11 @@ from pathlib import Path
 from typing import IO, Any, NamedTuple, TypedDict
 from urllib.parse import quote, urlsplit
 
+from sidecars.registry.repair import REPOSITORIES, has_manifest
 from sidecars.runtime.log import LOG
 
-REPOSITORIES = "docker/registry/v2/repositories"  # docker-registry's on-disk layout
 SILENT_SECONDS = 3.0  # a peer that does not respond within this time is skipped
 COPY_SECONDS = 60.0  # socket timeout when downloading or uploading an image
-WRITE_SECONDS = 60.0  # a link that stays empty this long is damaged, not being written
 MANIFESTS = ", ".join(
     (
         "application/vnd.docker.distribution.manifest.v2+json",
@@ -55,9 +53,8 @@ class Lack(NamedTuple):
 def held(data: Path) -> dict[str, Held]:
     """List the images and tags in a data directory, by repository.
 
-    docker-registry rewrites links in place, so a link is empty during a push, and stays empty after
-    a crash or on a full disk. A damaged tag is omitted, so that it is copied again. A tag that is
-    being written has an empty digest, so that a peer's older tag does not replace it.
+    Those without their manifest are omitted, so that they are copied again. A tag that is being
+    written has an empty digest, so that a peer's older tag does not replace it.
     """
     root, found = data / REPOSITORIES, {}
     for place, folders, _ in os.walk(root):
@@ -67,10 +64,11 @@ def held(data: Path) -> dict[str, Held]:
             tags = {}
             for link in manifests.glob("tags/*/current/link"):
                 digest, since = link.read_text(), link.stat().st_mtime
-                if digest or time.time() - since < WRITE_SECONDS:
+                if not digest or has_manifest(data, digest):
                     tags[link.parts[-3]] = [digest, since]
             name = str(Path(place).relative_to(root))
-            found[name] = Held(images=sorted(filter(None, images)), tags=tags)
+            stored = (digest for digest in images if digest and has_manifest(data, digest))
+            found[name] = Held(images=sorted(stored), tags=tags)
         folders[:] = [name for name in folders if not name.startswith("_")]
     return found
 

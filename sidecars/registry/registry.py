@@ -38,6 +38,7 @@ from sidecars.registry.copies import (
     held,
     tell,
 )
+from sidecars.registry.repair import repair
 from sidecars.runtime.daemon import Daemon, serve
 from sidecars.runtime.files import write_durably
 from sidecars.runtime.process import terminate
@@ -260,6 +261,10 @@ class Registry(Daemon):
         return [host for host in self._peers.read_text().split() if host != own]
 
     def _replicate(self) -> str:
+        try:
+            repair(self._data)
+        except OSError as error:
+            return f"cannot repair an empty file: {error}"
         port = self._pull.rpartition(":")[2]
         sources = {host: Place(f"{host}:{port}", self._tls) for host in self._others()}
         return catch_up(Copier(self._data, Place(self._push, self._tls)), sources, self._state_port)

@@ -20,7 +20,7 @@ from bob.provision.certificates import KeyPair, LeafRequest, create_authority, i
 from bob.sandbox import registry as sandbox_registry
 from bob.services.catalogue.scripts import script
 from bob.waiting import sleep, wait_for
-from sidecars.registry.copies import REPOSITORIES, WRITE_SECONDS
+from sidecars.registry.repair import BLOBS, REPOSITORIES, WRITE_SECONDS
 from tests.contract.clients.loopback_agents import free_ports, running
 
 HOSTS = ("127.0.0.2", "127.0.0.3")
@@ -75,6 +75,10 @@ class Site:
 
     def links(self, host: str) -> list[Path]:
         return list((self.home / host / "data" / REPOSITORIES).glob("**/link"))
+
+    def blob(self, host: str, digest: str) -> Path:
+        name = digest.removeprefix("sha256:")
+        return self.home / host / "data" / BLOBS / "sha256" / name[:2] / name / "data"
 
     def health(self, host: str) -> tuple[int, str]:
         try:
@@ -188,6 +192,45 @@ def test_links_emptied_by_a_crash_are_repaired_from_a_peer(site: Site) -> None:
             site.await_healthy(second)
             assert site.registry(second).digest("bob/web", "bookworm") == image
             assert site.registry(second).has_blob("bob/web", digest_of(b"text"))
+
+
+def empty(*files: Path) -> None:
+    """As a crash left them a while ago."""
+    crashed = datetime.now(UTC).timestamp() - WRITE_SECONDS
+    assert files
+    for file in files:
+        file.write_text("")
+        os.utime(file, (crashed, crashed))
+
+
+def test_an_instance_without_peers_repairs_its_links_and_forgets_an_empty_tag(site: Site) -> None:
+    host = HOSTS[0]
+    registry = site.registry(host)
+    with site.start(host):
+        site.await_healthy(host)
+        image = put(registry, "bob/web", "text")
+        registry.send_blob("bob/web", digest_of(b""), b"", "an empty layer")
+    empty(*site.links(host), site.blob(host, digest_of(b"")))
+    with site.start(host):
+        site.await_healthy(host)
+        assert registry.digest("bob/web", image) == image
+        assert registry.has_blob("bob/web", digest_of(b"text"))
+        assert site.blob(host, digest_of(b"")).exists()
+        assert not registry.digest("bob/web", "bookworm")
+
+
+def test_an_empty_manifest_is_copied_again(site: Site) -> None:
+    first, second = HOSTS
+    with site.start(first):
+        site.await_healthy(first)
+        image = put(site.registry(first), "bob/web", "text")
+        with site.start(second):
+            site.await_healthy(second)
+        empty(site.blob(second, image))
+        with site.start(second):
+            site.await_healthy(second)
+            assert digest_of(site.blob(second, image).read_bytes()) == image
+            assert site.registry(second).digest("bob/web", "bookworm") == image
 
 
 def test_pulls_and_pushes_need_a_certificate_of_the_cluster(
