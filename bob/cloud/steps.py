@@ -136,19 +136,26 @@ class AwaitUpload(Step[OperationContext]):
 def run_on_every_host(
     job: BatchJob, catalogue: Catalogue, image: str | None, script: str, deadline: Deadline
 ) -> None:
-    """Pull the compute image and run a script in it. A host that fails is not reported."""
+    """Pull the compute image and run a script in it. A host that fails is not reported.
+
+    The job continues past the deadline, until the caller ends it.
+    """
     if not job.begun:
         variables = {"id": job.id, "image": image, "script": script}
         job.begin(catalogue.text(COMPUTE, UNPACK_JOB), variables)
     job.await_all(deadline, Deadline(PLACED_SECONDS, deadline.clock))
-    job.end()
+
+
+def _unpack_job(context: OperationContext) -> BatchJob:
+    return BatchJob(context.nomad, f"unpack-{context.operation.id.lower()}", "unpack")
 
 
 class UnpackCompute(Step[OperationContext]):
     """Pulls and unpacks the compute image while the control plane starts.
 
     This is the largest image, and all other services share its lower layers. The step only saves
-    time: the compute service does the same, and reports any failure.
+    time: the compute service does the same, and reports any failure. A slow host keeps working
+    after the timeout, and its compute service waits for that copy.
     """
 
     name = "unpack"
@@ -170,14 +177,24 @@ class UnpackCompute(Step[OperationContext]):
             self._specs(context)[COMPUTE].image,
             self._catalogue.text(COMPUTE, "unpack.sh"),
         )
-        run_on_every_host(self._job(context), self._catalogue, image, script, deadline)
+        run_on_every_host(_unpack_job(context), self._catalogue, image, script, deadline)
         self._over = True
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        self._job(context).end()
+        _unpack_job(context).end()
 
-    def _job(self, context: OperationContext) -> BatchJob:
-        return BatchJob(context.nomad, f"unpack-{context.operation.id.lower()}", "unpack")
+
+class PurgeUnpackJob(Step[OperationContext]):
+    """Purges the job of `UnpackCompute`, once the compute service runs."""
+
+    name = "purge-unpack"
+    title = "Purge the job that pulled the compute image"
+
+    def probe(self, context: OperationContext) -> Probe:
+        return needed("it is registered") if _unpack_job(context).begun else DONE
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        _unpack_job(context).end()
 
 
 class HaLogin(Step[OperationContext]):

@@ -12,6 +12,7 @@ from bob.cloud.steps import (
     HaLogin,
     InstallPackages,
     ProvideSecrets,
+    PurgeUnpackJob,
     SetVip,
     UnpackCompute,
 )
@@ -134,6 +135,7 @@ class DeployCloud(Kind):
                 "compute",
                 "Start the compute service on every host",
                 *start(COMPUTE),
+                PurgeUnpackJob(),
                 after=("ha", "neutron", "glance", "hypervisor", "pull"),
             ),
             Phase(

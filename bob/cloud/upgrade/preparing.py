@@ -60,6 +60,7 @@ class Images(Stage):
         context.say("pulling the compute image on every host")
         image = self.upgraded(context, [COMPUTE])[COMPUTE].image
         run_on_every_host(self._job(context), self._own, image, "true", deadline)
+        self._job(context).end()
 
     def _job(self, context: OperationContext) -> BatchJob:
         return BatchJob(context.nomad, f"pull-{context.operation.id.lower()}", "unpack")
