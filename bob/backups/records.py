@@ -14,11 +14,11 @@ from bob.backups.catalog import Backup, Catalog
 from bob.backups.index import Index
 from bob.clients.consul import Consul
 from bob.errors import UsageError
-from bob.keys import BACKUP_INDEX, ROUTINES
+from bob.keys import BACKUP_INDEX, BACKUP_ROUTINES, ROUTINES
 from bob.state.cluster_records import ClusterRecords
 from bob.state.routines import Routine, describe
 
-PREFIX, DEFAULT = "backups/", ""
+PREFIX, DEFAULT = BACKUP_ROUTINES.removeprefix(ROUTINES), ""
 _HISTORY = TypeAdapter(list[Backup])
 
 

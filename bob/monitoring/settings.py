@@ -10,14 +10,14 @@ from dataclasses import dataclass, field
 from bob.clients.consul import Consul
 from bob.clients.nomad import Nomad
 from bob.errors import BobError, Temporary
-from bob.keys import CATALOGUE, SERVICES
+from bob.keys import CATALOGUE, MONITORING_SERVICE, SERVICES
 from bob.services.catalogue import own_catalogue
 from bob.services.catalogue.render import certificate_item, default, own
 from bob.services.configuration.store import newest, newest_number
 from bob.services.tls.endpoint import INTERNAL_CA, ca_certificate
 from sidecars.runtime.influx import READER, STORE_NAME, Endpoint
 
-SERVICE = "monitoring"
+SERVICE = MONITORING_SERVICE
 STORE_PORT = 8586
 BALANCER, BALANCER_PORT = "haproxy.service.consul", 8598
 PREFIX = f"/{SERVICE}"

@@ -12,13 +12,12 @@ from datetime import UTC, datetime
 from functools import partial
 
 from bob.clients.consul import Consul, KvEntry
-from bob.keys import ROUTINES, SERVICES
+from bob.keys import BACKUP_ROUTINES, MONITORING_SERVICE, SERVICES
 from bob.services.catalogue.render import params
 from bob.services.configuration import store
 from bob.state.cluster_records import ClusterRecords
 
-TARGETS, MONITORING = f"{ROUTINES}backups/", "monitoring"
-PREFIXES = TARGETS, params(MONITORING)
+PREFIXES = BACKUP_ROUTINES, params(MONITORING_SERVICE)
 OF_TARGET = "keep", "keep_deleted", "policies"
 OF_METRICS = "raw_days", "hourly_days", "store_size"
 
@@ -26,12 +25,12 @@ OF_METRICS = "raw_days", "hourly_days", "store_size"
 def settings(consul: Consul) -> dict[str, KvEntry | None]:
     """Return the retention settings by key. A parameter at its default is None."""
     found: dict[str, KvEntry | None] = {}
-    for entry in consul.kv.list(TARGETS):
+    for entry in consul.kv.list(BACKUP_ROUTINES):
         with suppress(ValueError, AttributeError):  # the restore repairs a damaged record
             if any(map(entry.json().get, ("keep", "policies", "copy_of"))):
                 found[entry.key] = entry
-    if consul.kv.get(SERVICES + MONITORING):
-        keys = (params(MONITORING) + name for name in OF_METRICS)
+    if consul.kv.get(SERVICES + MONITORING_SERVICE):
+        keys = (params(MONITORING_SERVICE) + name for name in OF_METRICS)
         found |= {key: consul.kv.get(key) for key in keys}
     return found
 
@@ -40,10 +39,10 @@ def reapply(consul: Consul, saved: Mapping[str, str]) -> None:
     """Apply the values of `settings` to a restored Consul. "" stands for None. Idempotent."""
     metrics = {}
     for key, content in saved.items():
-        if key.startswith(TARGETS):
+        if key.startswith(BACKUP_ROUTINES):
             ClusterRecords(consul).change(key, partial(_with_retention, content))
         else:
-            metrics[key.removeprefix(params(MONITORING))] = content
+            metrics[key.removeprefix(params(MONITORING_SERVICE))] = content
     if metrics:
         _configure_metrics(consul, metrics)
 
@@ -60,11 +59,11 @@ def _with_retention(saved: str, restored: KvEntry | None) -> bytes | str | None:
 
 def _configure_metrics(consul: Consul, saved: Mapping[str, str]) -> None:
     """Write a generation with the saved parameters. They are live, so no rollout follows."""
-    restored = store.newest(consul, MONITORING)
+    restored = store.newest(consul, MONITORING_SERVICE)
     values = {name: value for name, value in restored.values.items() if name not in saved}
     values |= {name: value for name, value in saved.items() if value}
     if values != restored.values:
         now = datetime.now(UTC).isoformat(timespec="seconds")
         made = store.Generation(values=values, texts=restored.texts, at=now, by="bob restore")
-        every = frozenset(each.number for each in store.history(consul, MONITORING))
-        store.write(consul, lambda txn: txn.commit(), MONITORING, made, in_use=every)
+        every = frozenset(each.number for each in store.history(consul, MONITORING_SERVICE))
+        store.write(consul, lambda txn: txn.commit(), MONITORING_SERVICE, made, in_use=every)

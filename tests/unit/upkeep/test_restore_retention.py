@@ -95,5 +95,5 @@ def test_otherwise_the_backups_configuration_of_metrics_stays(restore, present):
 
 
 def test_the_retention_of_metrics_needs_no_rollout():
-    parameters = own_catalogue().service(retention.MONITORING).parameters
+    parameters = own_catalogue().service(retention.MONITORING_SERVICE).parameters
     assert all(parameters[name].live for name in retention.OF_METRICS)
