@@ -175,6 +175,15 @@ def test_a_lookup_that_overlaps_with_a_push_is_retried(
         assert registry.digest("bob/web", image) == image
 
 
+def empty(*files: Path) -> None:
+    """Empty the files, as a crash did a while ago."""
+    crashed = datetime.now(UTC).timestamp() - WRITE_SECONDS
+    assert files
+    for file in files:
+        file.write_text("")
+        os.utime(file, (crashed, crashed))
+
+
 def test_links_emptied_by_a_crash_are_repaired_from_a_peer(site: Site) -> None:
     first, second = HOSTS
     with site.start(first):
@@ -185,22 +194,11 @@ def test_links_emptied_by_a_crash_are_repaired_from_a_peer(site: Site) -> None:
         crashed = datetime.now(UTC).timestamp() - WRITE_SECONDS
         for link in site.links(first):
             os.utime(link, (crashed - 1, crashed - 1))
-        for link in site.links(second):
-            link.write_text("")
-            os.utime(link, (crashed, crashed))
+        empty(*site.links(second))
         with site.start(second):
             site.await_healthy(second)
             assert site.registry(second).digest("bob/web", "bookworm") == image
             assert site.registry(second).has_blob("bob/web", digest_of(b"text"))
-
-
-def empty(*files: Path) -> None:
-    """As a crash left them a while ago."""
-    crashed = datetime.now(UTC).timestamp() - WRITE_SECONDS
-    assert files
-    for file in files:
-        file.write_text("")
-        os.utime(file, (crashed, crashed))
 
 
 def test_an_instance_without_peers_repairs_its_links_and_forgets_an_empty_tag(site: Site) -> None:
