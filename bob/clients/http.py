@@ -34,6 +34,7 @@ IN_PATHS = "/%!$&'()*+,:;=@~?"  # not escaped here; callers escape these where n
 NO_LEADER = "No cluster leader"
 LEADERLESS = (NO_LEADER, "Raft leader not found", "failed to get conn")
 LEADER_SECONDS = 0.5  # retry interval while there is no leader
+STARTING = "A server is still starting. Try again in a moment."
 OUTDATED = "certificate has expired"  # OpenSSL's message
 RENEW = (
     "Compare the workstation's clock with the hosts' (date). If they agree, the hosts were off "
@@ -100,7 +101,7 @@ class Http:
         self.before_write: Callable[[], object] = lambda: None
         """Hook called before every write request. An exception aborts the request."""
         self.refused_early: Callable[[Http, str, Refused], bool] = lambda *_: False
-        """Whether a refusal came from a starting server. With `patience`, it is then retried."""
+        """Whether a refusal came from a starting server, and so counts as `Unreachable`."""
 
     @property
     def address(self) -> str:
@@ -127,7 +128,7 @@ class Http:
 
         Returns responses whose status is below 300 or in `accept`. Fails over only for reads, and
         for writes that cannot have been applied. Raises `Unreachable` (connection error, timeout,
-        5xx, 429) or `Refused` (any other status).
+        5xx, 429, a refusal by a starting server) or `Refused` (any other status).
         """
         limit = Deadline(self.patience)
         while True:
@@ -140,9 +141,10 @@ class Http:
                 if not (unsent or held) or limit.passed():
                     raise
             except Refused as error:
-                may_repeat = not (hasattr(body, "read") or limit.passed())
-                if not (may_repeat and self.refused_early(self, path, error)):
+                if not self.refused_early(self, path, error):
                     raise
+                if hasattr(body, "read") or limit.passed():
+                    raise Unreachable(error.message, sent=False, cure=STARTING) from error
             sleep(LEADER_SECONDS)
 
     def _ask_in_turn(

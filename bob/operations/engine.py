@@ -77,7 +77,8 @@ class _Patience:
 def _retryable(error: Temporary | Refused) -> Temporary:
     """Return the error as a temporary one, or raise it.
 
-    A restarted Consul server rejects valid tokens until it has replayed its Raft log.
+    A restarted Consul server rejects valid tokens until it has replayed its Raft log. The client
+    detects that itself, except on the ACL endpoints, where the error can mean a missing object.
     """
     if isinstance(error, Temporary):
         return error

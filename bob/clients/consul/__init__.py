@@ -90,13 +90,19 @@ def __getattr__(name: str) -> Any:
 
 
 def _refused_early(http: Http, path: str, refusal: Refused) -> bool:
-    """Whether a valid token was rejected because the server was still replaying its Raft log."""
+    """Whether the token may have been rejected because a server was still replaying its Raft log.
+
+    Only a leader that has caught up can tell. Without one, the refusal stands only for the agent's
+    own endpoints, which work without a leader.
+    """
     if ACL_NOT_FOUND not in refusal.message or path.startswith(("/v1/acl/", BARRIER)):
         return False
     try:
         http.request("GET", BARRIER)
-    except (Refused, Unreachable):
+    except Refused:
         return False
+    except Unreachable:
+        return not path.startswith("/v1/agent/")
     return True
 
 

@@ -73,3 +73,19 @@ def test_a_command_writes_and_an_unknown_token_is_still_refused(server):
         assert connect(RECENT).kv.put("written", "once", cas=0)
         with pytest.raises(Refused, match=r"/v1/kv/recent: 403 ACL not found"):
             connect(str(uuid.uuid4())).kv.get("recent")
+
+
+def test_a_daemon_gets_a_retryable_error_unless_its_token_is_unknown(server):
+    started, connect = server
+    with started():
+        client = connect(RECENT)
+        client.http.patience = 0.0
+
+        def written():
+            with suppress(Unreachable):
+                return client.txn().set("record", "running").commit().ok
+
+        wait_for(written, what="the write", deadline=START_SECONDS, interval=0.01)
+        stranger = Consul(client.http.address, str(uuid.uuid4()))
+        with pytest.raises(Refused, match=r"/v1/txn: 403 ACL not found"):
+            stranger.txn().set("record", "failed").commit()
