@@ -34,7 +34,7 @@ IN_PATHS = "/%!$&'()*+,:;=@~?"  # not escaped here; callers escape these where n
 NO_LEADER = "No cluster leader"
 LEADERLESS = (NO_LEADER, "Raft leader not found", "failed to get conn")
 LEADER_SECONDS = 0.5  # retry interval while there is no leader
-STARTING = "A server is still starting. Try again in a moment."
+STARTING = "A restarted server knows no tokens until it has caught up with a leader. Try again."
 OUTDATED = "certificate has expired"  # OpenSSL's message
 RENEW = (
     "Compare the workstation's clock with the hosts' (date). If they agree, the hosts were off "
@@ -102,6 +102,8 @@ class Http:
         """Hook called before every write request. An exception aborts the request."""
         self.refused_early: Callable[[Http, str, Refused], bool] = lambda *_: False
         """Whether a refusal came from a starting server, and so counts as `Unreachable`."""
+        self.confirms_denials = False
+        """Whether a request that was answered with 403 is sent once more."""
 
     @property
     def address(self) -> str:
@@ -131,6 +133,7 @@ class Http:
         5xx, 429, a refusal by a starting server) or `Refused` (any other status).
         """
         limit = Deadline(self.patience)
+        confirm = self.confirms_denials and not hasattr(body, "read")
         while True:
             try:
                 return self._ask_in_turn(method, path, params, body, accept, wait, sink, host)
@@ -142,7 +145,10 @@ class Http:
                     raise
             except Refused as error:
                 if not self.refused_early(self, path, error):
-                    raise
+                    if not (confirm and error.status == HTTPStatus.FORBIDDEN):
+                        raise
+                    confirm = False
+                    continue
                 if hasattr(body, "read") or limit.passed():
                     raise Unreachable(error.message, sent=False, cure=STARTING) from error
             sleep(LEADER_SECONDS)

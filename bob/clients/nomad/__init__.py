@@ -6,11 +6,12 @@ Modules with write endpoints are imported lazily, so that read-only commands sta
 from __future__ import annotations
 
 from functools import cached_property
+from http import HTTPStatus
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from bob.clients.api import Api
-from bob.clients.http import NO_LEADER, Http, Unreachable
+from bob.clients.http import NO_LEADER, Http, Refused, Unreachable
 from bob.clients.nomad.state import (
     AgentHealth,
     Allocation,
@@ -62,6 +63,7 @@ __all__ = [
     "Variables",
 ]
 
+OWN_TOKEN = "/v1/acl/token/self"  # noqa: S105 - a path
 LATER = {
     "library": ("Acl", "TokenInfo"),
     "jobs": (
@@ -86,6 +88,25 @@ def __getattr__(name: str) -> Any:
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
+def _knows_token(http: Http, *, stale: bool) -> bool:
+    """Whether the leader knows this client's token, or with `stale`, the queried server."""
+    try:
+        http.request("GET", OWN_TOKEN, params={"stale": ""} if stale else {})
+    except Refused:
+        return False
+    return True
+
+
+def _refused_early(http: Http, path: str, refusal: Refused) -> bool:
+    """Whether the token may have been rejected because the server had not replayed its Raft log."""
+    if refusal.status != HTTPStatus.FORBIDDEN or path == OWN_TOKEN:
+        return False
+    try:
+        return not _knows_token(http, stale=True) and _knows_token(http, stale=False)
+    except Unreachable:
+        return True
+
+
 class Nomad(Api):
     """A client for a Nomad agent: `Nomad("https://10.101.0.11:4646", token, ca_file)`."""
 
@@ -95,6 +116,9 @@ class Nomad(Api):
     def _offer(self, http: Http) -> None:
         self.operator = Operator(http)
         self.state = State(http)
+        http.refused_early = _refused_early
+        # A server checks the token before it waits for a leader, so it may have caught up by now.
+        http.confirms_denials = True
 
     @cached_property
     def acl(self) -> Acl:
