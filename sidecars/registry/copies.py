@@ -53,7 +53,7 @@ class Lack(NamedTuple):
 def held(data: Path) -> dict[str, Held]:
     """List the images and tags in a data directory, by repository.
 
-    Those without their manifest are omitted, so that they are copied again. A tag that is being
+    Those without an intact manifest are omitted, so that they are copied again. A tag that is being
     written has an empty digest, so that a peer's older tag does not replace it.
     """
     root, found = data / REPOSITORIES, {}

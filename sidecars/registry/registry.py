@@ -264,7 +264,7 @@ class Registry(Daemon):
         try:
             repair(self._data)
         except OSError as error:
-            return f"cannot repair an empty file: {error}"
+            return f"cannot repair a damaged file: {error}"
         port = self._pull.rpartition(":")[2]
         sources = {host: Place(f"{host}:{port}", self._tls) for host in self._others()}
         return catch_up(Copier(self._data, Place(self._push, self._tls)), sources, self._state_port)

@@ -175,12 +175,12 @@ def test_a_lookup_that_overlaps_with_a_push_is_retried(
         assert registry.digest("bob/web", image) == image
 
 
-def empty(*files: Path) -> None:
-    """Empty the files, as a crash did a while ago."""
+def empty(*files: Path, left: bytes = b"") -> None:
+    """Empty the files but for what is `left`, as a crash did a while ago."""
     crashed = datetime.now(UTC).timestamp() - WRITE_SECONDS
     assert files
     for file in files:
-        file.write_text("")
+        file.write_bytes(left)
         os.utime(file, (crashed, crashed))
 
 
@@ -217,14 +217,15 @@ def test_an_instance_without_peers_repairs_its_links_and_forgets_an_empty_tag(si
         assert not registry.digest("bob/web", "bookworm")
 
 
-def test_an_empty_manifest_is_copied_again(site: Site) -> None:
+@pytest.mark.parametrize("left", [b"", b'{"schemaVer'], ids=["empty", "truncated"])
+def test_a_damaged_manifest_is_copied_again(site: Site, left: bytes) -> None:
     first, second = HOSTS
     with site.start(first):
         site.await_healthy(first)
         image = put(site.registry(first), "bob/web", "text")
         with site.start(second):
             site.await_healthy(second)
-        empty(site.blob(second, image))
+        empty(site.blob(second, image), left=left)
         with site.start(second):
             site.await_healthy(second)
             assert digest_of(site.blob(second, image).read_bytes()) == image
