@@ -3,12 +3,25 @@
 import subprocess
 import threading
 from contextlib import ExitStack
+from select import select
+from subprocess import PIPE
 from uuid import uuid4
 
 from bob.waiting import wait_for
 from tests.soak import watching
 
 QEMU = "qemu-system-x86_64 -accel tcg -m 16 -nodefaults -display none -name vm,debug-threads=on"
+
+
+def start(stack, words):
+    """Start a QEMU and wait for the end of its setup, during which even paused vCPUs use CPU."""
+    argv = [*QEMU.split(), "-qmp", "stdio", "-uuid", *words]
+    qemu = stack.enter_context(subprocess.Popen(argv, stdin=PIPE, stdout=PIPE, bufsize=0))
+    stack.callback(qemu.kill)
+    qemu.stdin.write(b'{"execute": "qmp_capabilities"}\n')  # only its main loop answers
+    for _ in ("greeting", "answer"):
+        assert select([qemu.stdout], [], [], 60)[0] and qemu.stdout.readline()
+    return qemu
 
 
 def test_only_two_running_copies_count(tmp_path, monkeypatch):
@@ -27,8 +40,7 @@ def test_only_two_running_copies_count(tmp_path, monkeypatch):
     monkeypatch.setattr(watching.idle, "pids", lambda sandbox: inside)
     with ExitStack() as stack:
         for words, state in copies:
-            qemu = stack.enter_context(subprocess.Popen([*QEMU.split(), "-uuid", *words]))
-            stack.callback(qemu.kill)
+            qemu = start(stack, words)
             if foreign not in words:
                 inside.append(str(qemu.pid))
             if state:
