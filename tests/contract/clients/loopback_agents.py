@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 import uuid
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -167,6 +167,16 @@ def running(command: list[str], log: Path, **variables: str) -> Iterator[None]:
 def run_tool(binary: Path, folder: Path, *arguments: str) -> None:
     """A short call of the program that writes files into `folder`."""
     subprocess.run([binary, *arguments], cwd=folder, check=True, capture_output=True, timeout=60)
+
+
+def answered(call):
+    """Repeat the call while its error is retryable, and return its result."""
+
+    def attempt():
+        with suppress(Unreachable):
+            return [call()]
+
+    return wait_for(attempt, what="an answer", deadline=START_SECONDS, interval=0.01)[0]
 
 
 def ready_consul(agent: RunningAgent) -> Consul:

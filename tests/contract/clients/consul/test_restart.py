@@ -10,7 +10,7 @@ from bob import toolchain
 from bob.clients.consul import Consul
 from bob.clients.http import Refused, Unreachable
 from bob.waiting import wait_for
-from tests.contract.clients.loopback_agents import START_SECONDS, free_ports, running
+from tests.contract.clients.loopback_agents import START_SECONDS, answered, free_ports, running
 
 ROOT, RECENT = str(uuid.uuid4()), str(uuid.uuid4())
 
@@ -80,12 +80,7 @@ def test_a_daemon_gets_a_retryable_error_unless_its_token_is_unknown(server):
     with started():
         client = connect(RECENT)
         client.http.patience = 0.0
-
-        def written():
-            with suppress(Unreachable):
-                return client.txn().set("record", "running").commit().ok
-
-        wait_for(written, what="the write", deadline=START_SECONDS, interval=0.01)
+        assert answered(lambda: client.txn().set("record", "running").commit()).ok
         stranger = Consul(client.http.address, str(uuid.uuid4()))
         with pytest.raises(Refused, match=r"/v1/txn: 403 ACL not found"):
             stranger.txn().set("record", "failed").commit()

@@ -2,27 +2,15 @@
 
 import json
 import uuid
-from contextlib import suppress
 
 import pytest
 
 from bob import toolchain
-from bob.clients.http import Refused, Unreachable
+from bob.clients.http import Refused
 from bob.clients.nomad import Nomad
-from bob.waiting import wait_for
-from tests.contract.clients.loopback_agents import START_SECONDS, free_ports, running
+from tests.contract.clients.loopback_agents import answered, free_ports, running
 
 ROOT = str(uuid.uuid4())
-
-
-def answered(call):
-    """Repeat the call while its error is retryable, and return its result."""
-
-    def attempt():
-        with suppress(Unreachable):
-            return [call()]
-
-    return wait_for(attempt, what="an answer", deadline=START_SECONDS, interval=0.01)[0]
 
 
 @pytest.fixture(scope="module")
