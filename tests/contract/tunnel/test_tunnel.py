@@ -426,8 +426,10 @@ def test_a_connection_that_hangs_is_noticed_and_made_again(site: Site) -> None:
             for found in Path("/proc").glob("[0-9]*/cmdline")
             if command_line(found).endswith(f"watch\0{site.folder}\0hangs\0".encode())
         )
+        before = len(site.log("n1"))
         os.kill(manager.sshd_above(watch), signal.SIGSTOP)
-        site.await_said(hangs, "port: the ", 15)
+        # The check in Consul shows it only for the second that reconnecting takes.
+        wait_for(lambda: "port: the " in site.log("n1")[before:], what="the log", deadline=15)
         wait_for(lambda: site.reaches("hangs"), what="its own way back", deadline=SOON)
 
 
