@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import ssl
+from functools import cache
 
 import uvicorn
 from fastapi import FastAPI
 from fastapi.staticfiles import StaticFiles
+from starlette.routing import BaseRoute
 
 import bob
 from bob.web import failures
@@ -24,9 +26,9 @@ CONNECTIONS = 2000
 KEEP_ALIVE_SECONDS = 75  # longer than the load balancer keeps a connection
 
 
-def create(site: Site) -> FastAPI:
-    """Create the FastAPI application with all routes."""
-    app = FastAPI(
+def _empty() -> FastAPI:
+    """Create an application without routes."""
+    return FastAPI(
         title="Bob",
         version=bob.__version__,
         openapi_url=None,
@@ -35,15 +37,28 @@ def create(site: Site) -> FastAPI:
         telemetry={"tracing": False, "metrics": False, "logs": False, "auto_configure": False},
         generate_unique_id_function=lambda route: route.name,
     )
+
+
+@cache
+def _routes() -> tuple[BaseRoute, ...]:
+    """Build the routes, once: their schemas take seconds, and they hold no state."""
+    app = _empty()
+    for routes in (session, actions, uploads, pages, summary):
+        routes.register(app)
+    app.mount("/static", StaticFiles(directory=STATIC))
+    return tuple(app.routes)
+
+
+def create(site: Site) -> FastAPI:
+    """Create the FastAPI application with all routes."""
+    app = _empty()
+    app.routes.extend(_routes())
     app.state.sources = State(site)
     app.state.logins = Logins(app.state.sources)
     app.state.actions, app.state.slots = Limiter(60.0), Slots(12)
     app.state.uploads = Slots(4)
     for kind in failures.HANDLED:
         app.add_exception_handler(kind, failures.respond)
-    for routes in (session, actions, uploads, pages, summary):
-        routes.register(app)
-    app.mount("/static", StaticFiles(directory=STATIC))
     return app
 
 
