@@ -1,9 +1,8 @@
 """Sandboxes for tests: real hosts that are always removed, also those of a run that crashed.
 
-Files in this folder have hosts of their own. Those in `hosts/` share three bare hosts, those in
-`upkeep/` an initialised cluster; each of these folders is left to one process. Those in `cluster/`
-share one, too, in each process that takes files of it. Hosts are gone when the last test of their
-folder has ended: idle clusters would take the processor from the others.
+Files in this folder have hosts of their own. Those in `hosts/` share three bare hosts, and those in
+`cluster/` and in `upkeep/` an initialised cluster each. One process runs all tests of a directory,
+and then removes its hosts: idle clusters would take CPU time from the others.
 """
 
 from __future__ import annotations
@@ -23,8 +22,8 @@ from tests.lab.sandboxes import remove_orphans, sandboxes
 HERE = Path(__file__).parent.name
 SECONDS = 1800  # for a test that names no other limit: each thing it waits for may take minutes
 LONGEST = (
-    "test_remove_node.py", "cluster", "upkeep", "test_servers.py", "test_add_node.py",
-    "test_init_resume.py",
+    "cluster", "test_remove_node.py", "upkeep", "test_servers.py", "test_add_node.py",
+    "test_init_resume.py", "test_day_two.py", "test_last_release.py",
 )  # fmt: skip
 # They destroy the cloud of their folder: after a failure, no other test could use it.
 DESTRUCTIVE = (
@@ -78,7 +77,7 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
     class BySharedHosts(LoadScopeScheduling):
         def _split_scope(self, nodeid: str) -> str:
             file = PurePosixPath(nodeid.partition("::")[0])
-            return str(file if file.parent.name in (HERE, "cluster") else file.parent)
+            return str(file if file.parent.name == HERE else file.parent)
 
     return BySharedHosts(config, log)
 

@@ -158,3 +158,9 @@ def test_init_leaves_what_the_robot_made_alone(lab: Lab) -> None:
     refused = lab.init(code=6).stderr
     assert "already exists" in refused
     assert "bob plan" in refused
+
+
+def test_a_removed_client_is_a_bare_host_again(lab: Lab) -> None:
+    lab.bob("remove-node", "n5", "--yes")
+    forgotten(lab, "n5")
+    await_true(lambda: not left_on(lab, "n5"), what="a bare host", deadline=LONG, interval=1.0)

@@ -18,7 +18,7 @@ from tests.lab.end_state import under_way
 from tests.lab.ghosts import consul_of, forgotten, ghosts, left_on, nomad_of, servers
 from tests.lab.harness import Factory, Lab, await_true, power
 
-pytestmark = pytest.mark.nodes
+pytestmark = [pytest.mark.nodes, pytest.mark.full]  # test_add_node.py removes a client, too
 
 DEADLINE = 600.0  # seconds; generous, since machines that run these tests are slow and shared
 STABLE = 30.0  # autopilot gives a server a vote after 10 s, or at once when a leader is new
@@ -107,7 +107,6 @@ def test_nothing_is_left_of_a_server_and_another_takes_its_place(lab: Lab) -> No
     settled(lab)  # all five
 
 
-@pytest.mark.full
 def test_a_dead_server_is_forgotten_and_kept_out_when_it_comes_back(lab: Lab) -> None:
     dead = servers(lab)[-1]
     power(lab.sandbox, [dead], "off")
@@ -151,7 +150,6 @@ def test_a_dead_server_is_forgotten_and_kept_out_when_it_comes_back(lab: Lab) ->
     power(lab.sandbox, [dead], "on")
 
 
-@pytest.mark.full
 def test_a_reset_leaves_bare_hosts_that_become_a_cluster_again(lab: Lab) -> None:
     assert f"--name {lab.sandbox.name}" in lab.bob("reset", "--yes", code=2).stderr
     off = lab.sandbox.nodes[0].name

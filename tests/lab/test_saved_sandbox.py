@@ -10,6 +10,7 @@ from tests.lab.sandboxes import sandboxes, saving
 pytestmark = [pytest.mark.cli, pytest.mark.alone, pytest.mark.usefixtures("without_orphans")]
 
 
+@pytest.mark.full
 def test_disks_and_keys_come_back_and_nothing_is_overwritten(tmp_path):
     with sandboxes() as bring_up, saving(lab := Lab(bring_up("saved", 1), tmp_path)) as sandbox:
         lab.folder.mkdir(parents=True)

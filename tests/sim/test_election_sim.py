@@ -21,6 +21,7 @@ from bob.election import Elector, Timing
 from bob.errors import LockLost
 from bob.keys import LEADER_KEY
 from bob.waiting import Clock
+from tests import FULL
 from tests.fakes.fake_consul import FakeConsul, FakeTxn, Fault, Line
 from tests.fakes.fake_consul_state import ConsulState
 from tests.fakes.session_memory import SessionInMemory
@@ -29,7 +30,8 @@ from tests.fakes.sim_clock import SimClock
 pytestmark = pytest.mark.healing
 
 T = TypeVar("T")
-SCHEDULES = 2_000
+SCHEDULES = 2_000 if FULL else 500
+SEARCHED = 2_000  # schedules in which a deliberate fault must show
 BATCH = 250
 CHAOS_SECONDS = 40.0
 QUIET_SECONDS = 2 * 10.0 + 1.0 + 5.0  # a session's longest life, the lock delay, and reactions
@@ -278,5 +280,5 @@ def test_the_simulation_finds_a_validity_counted_from_the_answer(
 
 
 def find_broken() -> None:
-    for seed in range(SCHEDULES):
+    for seed in range(SEARCHED):
         check(seed)

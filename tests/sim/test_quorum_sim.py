@@ -22,11 +22,12 @@ from bob.members.servers import judge
 from bob.operations.duty import Memory, Submit
 from bob.operations.kind import kind_of, refuse_guarded
 from bob.operations.record import Request
+from tests import FULL
 from tests.sim.quorum_world import START, World
 
 pytestmark = pytest.mark.healing
 
-SCHEDULES = 400
+SCHEDULES = 400 if FULL else 100
 BATCH = 50
 CHAOS_SECONDS = 600
 QUIET_SECONDS = 800

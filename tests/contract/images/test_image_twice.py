@@ -61,6 +61,7 @@ def content(layer: Layer) -> dict[str, tuple[object, ...]]:
     return found
 
 
+@pytest.mark.full
 def test_two_builds_give_the_same_digest(recipes: Recipes) -> None:
     base = layering(fresh=False).layer(recipes.recipe("base"), [], DEBIAN)
     recipe = recipes.recipe(NAME)

@@ -1,4 +1,4 @@
-"""Five hundred operations of fifty clients at once: each is done, and nothing is done twice."""
+"""Hundreds of operations of fifty clients at once: each is done, and nothing is done twice."""
 
 from __future__ import annotations
 
@@ -17,10 +17,11 @@ from bob.state.cluster_records import sense
 from bob.state.view import MAINTENANCE
 from bob.waiting import wait_for
 from inventory import NetworkName
+from tests import FULL
 from tests.fakes.busy_fleet import INSTANCES, BusyFleet
 from tests.fakes.busy_robot import BusyRobot, duties_of
 
-OPERATIONS, CLIENTS = 500, 50
+OPERATIONS, CLIENTS = 500 if FULL else 200, 50
 NODES, SERVICES = 120, 500
 SHARE = 10  # one of so many operations takes a node out of service
 LIMIT = 500.0  # seconds; a quiet machine needs 20

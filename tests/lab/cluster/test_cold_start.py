@@ -80,18 +80,15 @@ def test_all_hosts_without_power_come_back(cluster: Lab) -> None:
 MGMT, STORAGE, TENANT = NetworkName
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("late", "groups"),
     [
         pytest.param([MGMT, STORAGE, TENANT], ["n1", "n2", "n3"], id="all-switches"),
-        pytest.param(
-            [TENANT, STORAGE, MGMT], ["n1", "n2", "n3"], id="mgmt-last", marks=pytest.mark.full
-        ),
-        pytest.param([MGMT], ["n1", "n2", "n3"], id="only-mgmt", marks=pytest.mark.full),
-        pytest.param([STORAGE], ["n1", "n2", "n3"], id="only-storage", marks=pytest.mark.full),
-        pytest.param(
-            [MGMT, STORAGE, TENANT], ["n1 n2", "n3"], id="between-two", marks=pytest.mark.full
-        ),
+        pytest.param([TENANT, STORAGE, MGMT], ["n1", "n2", "n3"], id="mgmt-last"),
+        pytest.param([MGMT], ["n1", "n2", "n3"], id="only-mgmt"),
+        pytest.param([STORAGE], ["n1", "n2", "n3"], id="only-storage"),
+        pytest.param([MGMT, STORAGE, TENANT], ["n1 n2", "n3"], id="between-two"),
     ],
 )
 def test_hosts_that_start_before_their_switches_come_together(

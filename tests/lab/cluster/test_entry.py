@@ -55,6 +55,7 @@ def worker(lab: Lab, node: str) -> tuple[str, set[str]]:
     return process, set(instances)
 
 
+@pytest.mark.full
 def test_instances_come_and_go_without_a_reload(cluster: Lab, routers: dict[str, str]) -> None:
     name = cluster.sandbox.name
     before = {node: worker(cluster, node)[0] for node in routers}

@@ -48,6 +48,7 @@ def test_bob_agent_runs_on_every_node_and_takes_little_memory(cluster: Lab) -> N
         assert int(used[1]) / 1024 <= MOST_MEMORY + issued * CRYPTOGRAPHY
 
 
+@pytest.mark.full
 def test_bob_agent_is_sent_again_when_it_is_damaged(cluster: Lab) -> None:
     place = cluster.on("n1", "readlink /opt/bob/bin/bob-agent").strip().rsplit("/", 1)[0]
     before = cluster.on("n1", "systemctl show -P MainPID bob-agent")

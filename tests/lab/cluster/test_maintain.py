@@ -66,6 +66,7 @@ def test_instances_move_and_the_node_comes_back(
     services.sound()
 
 
+@pytest.mark.full
 def test_two_servers_of_three_are_not_taken_out_at_once(
     services: Lab, consul: Consul, nomad: Nomad, node: str
 ) -> None:

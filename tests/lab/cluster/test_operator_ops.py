@@ -54,6 +54,7 @@ def await_leader(lab: Lab) -> str:
     )
 
 
+@pytest.mark.full
 def test_a_request_is_carried_out_and_remembered(lab: Lab) -> None:
     done = lab.bob("maintain", VICTIM, "--yes")
     assert f"maintain {VICTIM}: done" in done.stdout

@@ -47,6 +47,7 @@ def test_an_action_in_the_browser_is_an_operation_with_its_user(cluster, browser
     assert [e["kind"] for e in listed if e["requested_by"].endswith("(web)")] == ["maintain"] * 2
 
 
+@pytest.mark.full
 def test_the_page_tells_of_the_loss_of_its_own_server(cluster, web, browser):
     cluster.sound()
     browser.log_in(f"{web['urls'][-1]}/login#{console.find(cluster)['code']}")

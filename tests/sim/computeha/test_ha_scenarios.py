@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import FULL
 from tests.sim.computeha.ha_mutants import MUTANTS
 from tests.sim.computeha.ha_scenarios import SCENARIOS, play
 from tests.sim.computeha.ha_world import Broken
@@ -16,7 +17,7 @@ pytestmark = pytest.mark.computeha
 ROOT = Path(__file__).parents[3]
 ROW = re.compile(r"^\| (\d+) \|.*\| (?:`(\w+)`|-) \|$", re.MULTILINE)
 
-SEEDS = 4
+SEEDS = 4 if FULL else 2
 MANY_SEEDS = 60  # some mistakes need two things within a tenth of a second
 
 
