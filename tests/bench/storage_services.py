@@ -29,7 +29,8 @@ def rate(cloud, keys, method, load):
             "-o /dev/null",
         ]
         lines += [f"-T /var/tmp/{size}"] * (method == "put")
-    curl = f"curl -fksSZ --fail-early --parallel-immediate --parallel-max {connections} -K -"
+    parallel = f"--parallel --parallel-immediate --parallel-max {connections}"
+    curl = f"curl -fk --no-progress-meter --fail-early {parallel} -K -"
     argv = cloud.lab.sandbox.ssh_command("n1", ["sh", "-ec", f"date +%s.%N; {curl}; date +%s.%N"])
     began, ended = subprocess.check_output(
         argv, input="\n".join(lines), text=True, timeout=600

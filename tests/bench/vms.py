@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import tempfile
 import time
@@ -13,7 +14,7 @@ from bob.cloud import defaults
 from bob.waiting import wait_for
 from tests.disks import sh
 from tests.lab import tiny_guest
-from tests.lab.clouds import SMALL, Cloud, given_or_new, new_key
+from tests.lab.clouds import BUILD_SECONDS, SMALL, Cloud, given_or_new, new_key
 
 RUNS = 3
 
@@ -35,6 +36,19 @@ def qemus() -> set[Path]:
 def start(cloud: Cloud, *words: str) -> subprocess.Popen:
     argv = cloud.lab.command(*words, "--cluster", cloud.lab.sandbox.name, "-o", "json")
     return subprocess.Popen(argv, env=cloud.lab.environment, stdout=subprocess.PIPE)
+
+
+def peak_megabytes(process: subprocess.Popen) -> int:
+    """Wait for a process, and return its peak RSS. `ru_maxrss` would include its parent's."""
+    peaks = [0]
+
+    def ended() -> bool:
+        status = Path(f"/proc/{process.pid}/status").read_text()
+        peaks.extend(map(int, re.findall(r"VmHWM:\s*(\d+)", status)))
+        return process.poll() is not None
+
+    wait_for(ended, what="the command", deadline=BUILD_SECONDS, interval=0.1)
+    return peaks[-1] >> 10
 
 
 def launch(cloud: Cloud, key: str) -> None:
@@ -92,9 +106,9 @@ def upload(cloud: Cloud, home: Path, megabytes: int) -> None:
     os.sync()
     own = timed(cloud.lab.on, "n1", "qemu-img convert -O raw /root/big rbd:images/bench")
     began = time.monotonic()
-    bob = start(cloud, "images", "add", str(home / "big.qcow2"), "--user", "none")
-    ident = json.load(bob.stdout)["added"]["id"]
-    memory, seconds = os.wait4(bob.pid, 0)[2].ru_maxrss >> 10, time.monotonic() - began
+    with start(cloud, "images", "add", str(home / "big.qcow2"), "--user", "none") as bob:
+        memory, seconds = peak_megabytes(bob), time.monotonic() - began
+        ident = json.load(bob.stdout)["added"]["id"]
     used = json.loads(cloud.lab.on("n1", f"rbd du --format json images/{ident}"))
     used = sum(each["used_size"] for each in used["images"])
     print(
