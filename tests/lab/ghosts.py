@@ -55,6 +55,11 @@ def left_on(lab: Lab, node: str) -> list[str]:
     return lab.on(node, LEFT_ON_HOST).splitlines()
 
 
+def await_bare(lab: Lab, node: str) -> None:
+    """Wait until a removed host has wiped itself, which ends after it has left gossip."""
+    await_none(lambda: left_on(lab, node), f"what is left on {node}", LONG)
+
+
 def servers(lab: Lab) -> list[str]:
     """The servers as the operator's machine knows them."""
     nodes = json.loads((lab.folder / "context.json").read_text())["nodes"]

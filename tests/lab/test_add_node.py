@@ -14,7 +14,7 @@ from bob.operations.record import ConsulStore, Operation, State, StepState
 from bob.sandbox import lifecycle
 from tests import FULL
 from tests.lab.end_state import consul
-from tests.lab.ghosts import forgotten, left_on
+from tests.lab.ghosts import await_bare, forgotten, left_on
 from tests.lab.harness import LONG, Factory, Lab, await_true
 
 pytestmark = [pytest.mark.nodes, pytest.mark.timeout(1200)]
@@ -163,4 +163,4 @@ def test_init_leaves_what_the_robot_made_alone(lab: Lab) -> None:
 def test_a_removed_client_is_a_bare_host_again(lab: Lab) -> None:
     lab.bob("remove-node", "n5", "--yes")
     forgotten(lab, "n5")
-    await_true(lambda: not left_on(lab, "n5"), what="a bare host", deadline=LONG, interval=1.0)
+    await_bare(lab, "n5")

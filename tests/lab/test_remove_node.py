@@ -15,7 +15,7 @@ from bob.provision.agents import CONSUL_RPC_PORT
 from bob.waiting import Deadline
 from inventory import NetworkName
 from tests.lab.end_state import under_way
-from tests.lab.ghosts import consul_of, forgotten, ghosts, left_on, nomad_of, servers
+from tests.lab.ghosts import await_bare, consul_of, forgotten, ghosts, left_on, nomad_of, servers
 from tests.lab.harness import Factory, Lab, await_true, power
 
 pytestmark = [pytest.mark.nodes, pytest.mark.full]  # test_add_node.py removes a client, too
@@ -50,11 +50,6 @@ def settled(lab: Lab) -> None:
     lab.sound(left, DEADLINE)
 
 
-def bare(lab: Lab, node: str) -> None:
-    """The host ends its own wipe a moment after it has left gossip."""
-    await_true(lambda: not left_on(lab, node), what=f"{node} bare", deadline=DEADLINE, interval=1.0)
-
-
 def voters(lab: Lab, server: str) -> list[frozenset[str]]:
     """Of every raft, as one server sees it."""
     consul = [consul_of(lab, server, net).operator for net in NetworkName]
@@ -79,7 +74,7 @@ def test_an_unknown_node_is_refused(lab: Lab) -> None:
 def test_nothing_is_left_of_a_client(lab: Lab) -> None:
     lab.bob("remove-node", "n5", "--yes", seconds=DEADLINE)
     forgotten(lab, "n5")
-    bare(lab, "n5")
+    await_bare(lab, "n5")
     healthy(lab)  # n1 n2 n3, n4
 
 
@@ -95,7 +90,7 @@ def test_nothing_is_left_of_a_server_and_another_takes_its_place(lab: Lab) -> No
     refused = lab.bob("remove-node", leader, "--yes", "--accept", "zone-spread", seconds=DEADLINE)
     assert "is promoted to replace" in refused.stderr
     forgotten(lab, leader)
-    bare(lab, leader)
+    await_bare(lab, leader)
     healthy(lab)
     left = servers(lab)
     assert len(left) == 3

@@ -26,7 +26,7 @@ from bob.tunnels import manager, manager_host
 from bob.tunnels.__main__ import End, Own
 from bob.waiting import wait_for
 from tests.contract.clients.loopback_agents import free_ports
-from tests.contract.tunnel.test_tunnel import DOMAIN, SOON, USER, Site, web
+from tests.contract.tunnel.ends import DOMAIN, SOON, USER, Site, web
 from tests.fakes.fake_nomad import FakeVariables
 from tunnel import kept
 from tunnel.configs import HOST_KEY
