@@ -32,14 +32,14 @@ from tunnel.invitation import key_file
 from tunnel.ssh import Manager
 
 ROOT = Path(__file__).parents[3]
-# Each worker has its own: whoever ends first removes it.
+# One account per xdist worker: a worker's teardown deletes it while others may still run.
 USER = f"bob-tunnel-test-{os.environ.get('PYTEST_XDIST_WORKER', '0')}"
 SOON = 30.0
 DOMAIN = "clusters.test"
 
 
 class Service(BaseHTTPRequestHandler):
-    """What haproxy of the cluster leads to."""
+    """A backend behind the cluster's HAProxy."""
 
     protocol_version = "HTTP/1.1"
 
@@ -75,7 +75,7 @@ def web(port: int = 0) -> Iterator[int]:
 
 @contextmanager
 def running(argv: list[str], log: Path, **environment: str) -> Iterator[subprocess.Popen[bytes]]:
-    """A program with all that it starts."""
+    """Run a program in its own process group, which is killed if it ignores SIGTERM."""
     with log.open("ab") as output:
         process = subprocess.Popen(
             argv, stdout=output, stderr=output, env={**os.environ, **environment},
